@@ -419,6 +419,7 @@ class Core:
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
         self.written.close()
+        self.hub.derived.begin_stop()
         await self.links.stop(timeout_s=LINKS_STOP_S)
         self.hub.abandon_scans()
         self.hub.derived.finish_replays()

@@ -47,6 +47,7 @@ CHAPTERS = {
         "gateway/pipeline/journal/records and rows": "Records and table rows",
         "gateway/pipeline/journal/served addresses": "Served addresses",
         "gateway/pipeline/windows": "Windows and counters",
+        "gateway/pipeline/flow/calculated": "Calculated tags",
     },
     "Hospitals": {
         "drivers/dicom": "DICOM",

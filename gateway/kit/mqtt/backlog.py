@@ -34,8 +34,17 @@ class Backlog:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the next message may have waited. Call `poll` regularly while this is true."""
+        """Whether the next message may have waited."""
         return self._empty_ns is None
+
+    @property
+    def lacks_proof(self) -> bool:
+        """Whether messages count as queued, or soon will. Call `poll` regularly while this is true.
+
+        A probe that a message triggers proves nothing if the next message is slow to follow. One in the pause
+        after the acknowledgement does.
+        """
+        return self._empty_ns is None or self._active_ns - self._empty_ns > LAG_MAX_NS // 2
 
     @property
     def is_probing(self) -> bool:
@@ -85,7 +94,7 @@ class Backlog:
             if self._response_ns is not None and now_ns - self._response_ns >= _WAIT_NS:
                 self._end_probe(now_ns)
             return False
-        if self._empty_ns is None:
+        if self._empty_ns is None or self.lacks_proof:
             is_due = now_ns >= self._next_probe_ns or self._is_quiet(now_ns, _WAIT_NS)
         else:
             is_due = now_ns >= self._next_probe_ns and self._active_ns - self._empty_ns > _PROBE_AFTER_NS

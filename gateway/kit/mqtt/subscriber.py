@@ -376,7 +376,7 @@ class Subscriber:
         if not must_pause and backlog.poll(now_ns):
             self.session.round_trip(backlog, now_ns)
         if self._timer is None and (
-            self._waiting or self._committed or backlog.is_behind or backlog.is_probing
+            self._waiting or self._committed or backlog.lacks_proof or backlog.is_probing
         ):
             self._timer = asyncio.get_running_loop().call_later(_POLL_S, self._on_timer)
 

@@ -178,3 +178,16 @@ def test_only_the_last_webhook_requests_are_saved(tmp_path):
             assert line.recorded()[SAVED_MAX + 1 :] == [(0, False)]
 
     run(story())
+
+
+@pytest.mark.parametrize("interval_s", [0.1, 0.2])
+def test_a_steady_flow_of_messages_is_not_taken_for_a_queue(tmp_path, interval_s):
+    async def story():
+        async with running(tmp_path, kind=Scanner) as line:
+            for serial in range(40):
+                await line.send(line.part(serial), wait_s=interval_s)
+            assert not [
+                item for _, item in messages(Timeline(line.trace), "record/raw") if "stale" in str(item)
+            ]
+
+    run(story())

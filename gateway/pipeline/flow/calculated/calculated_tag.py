@@ -160,6 +160,14 @@ class CalculatedTag:
             return False
         return instant.is_retained if sample.source_ns is None else sample.source_ns == self._counted_ns
 
+    def since_counted_ns(self, sample: Sample) -> int | None:
+        """Return how much newer a sample is than the last one that the total has added, if that is known.
+
+        The times of several devices, or of a scan class, do not show which message was added.
+        """
+        counted_ns = self._counted_ns if len(self.point.sources) == 1 and not self.has_own_scan else None
+        return None if counted_ns is None or sample.source_ns is None else sample.source_ns - counted_ns
+
     def latch(self, *, state: bool) -> None:
         """Set `prev` of a boolean, if it has any, without a complete sample."""
         if self.memory is not None:

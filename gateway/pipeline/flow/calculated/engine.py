@@ -8,6 +8,18 @@ is calculated once for each instant in which one of its inputs was read, after t
 A tag with inputs in several polled layouts waits for their scans, at most until its shortest period ends.
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
 previous scans, which `JointTags` keeps. Any further reading of a layout that the tag polls ends the wait.
+Only scans wait: events of different layouts are separate instants, even if they have the same time.
+
+A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
+A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an
+input or a result in the lists of `Slots`, which hold its current value, quality and time.
+
+`Network.evaluate` updates the slots of the tags that a trigger affects, and `Network.calculate` also yields
+their batches. A change that is no reading has no trigger: `Network.spread` applies a given update to each
+tag that it reaches, and `Network.propagate` spreads a recalculation and yields the batches.
+
+Nothing is committed here. The evaluator notes the totals that have changed, and `runtime/calculated_state.py`
+takes them (`take_unsaved`) when the journal writes, so they are in the same commit as their results.
 
 Time and quality can change results too (`due`, `requalify`). `network.py` connects the tags, `evaluator.py`
 calculates one, and `resuming.py` passes their state on. `window_inputs.py` and `replay` supply the results
@@ -47,6 +59,7 @@ class Calculator:
         self._evaluator: Final = self.network.evaluator
         self._inputs: Final = self.network.inputs
         self._waiting: Final[dict[JointTags, None]] = {}  # the open ones
+        self._is_stopping = False
         self._due_ns: Final = {
             name: _next_ns(now_ns, plan.every_ns[name]) for name in self.network.scan_classes
         }
@@ -143,6 +156,8 @@ class Calculator:
 
     def wait_for(self, joint: JointTags) -> None:
         """Finish an open instant at the end of its period, unless its scans arrive before."""
+        if self._is_stopping:
+            return
         self._waiting[joint] = None
         if joint.scan.end_ns < self._deadline_ns:
             self._deadline_ns = joint.scan.end_ns
@@ -158,6 +173,11 @@ class Calculator:
         for joint in sorted(self._waiting, key=lambda joint: len(joint.scan.layouts)):
             if joint.is_open and (now_ns >= joint.scan.end_ns or not only_overdue):
                 yield from self._finish(joint, now_ns)
+
+    def begin_stop(self) -> None:
+        """Calculate only whole instants from now on. A scan that the stop cuts off is not overdue."""
+        self._is_stopping = True
+        self._waiting.clear()
 
     # Time
 

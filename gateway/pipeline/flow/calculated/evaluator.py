@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.core.batch import BatchCause
 from gateway.core.point import Layout, Value
-from gateway.core.quality import BAD, GOOD, STALE, UNCERTAIN, Quality, worst
+from gateway.core.quality import BAD, GOOD, PARTIAL, STALE, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, inputs_behind, note_unseen_changes
@@ -154,11 +154,28 @@ class Evaluator:
         )
         if tag.is_repeated(sample, instant):
             return tag.point.shown.coerce(tag.prev, self._with_marks(tag, quality))
-        value, quality = tag.update(sample, quality)
+        if instant.is_redelivered and tag.adds_each_value:
+            value, quality = self._add_redelivered(tag, sample, quality)
+        else:
+            value, quality = tag.update(sample, quality)
         self.note_unsaved(tag)
         if sample.is_held and tag.memory is not None and tag.memory.shows_gap:
             self.showing_gaps.add(tag)
         return value, self._with_marks(tag, quality)
+
+    def _add_redelivered(self, tag: CalculatedTag, sample: Sample, quality: Quality) -> ValueAndQuality:
+        """Add a message unless the total has reached its time. Mark the step if that proves nothing."""
+        since_ns = tag.since_counted_ns(sample)
+        if since_ns is not None and since_ns < 0:
+            return self._slots.result(tag.index)
+        if since_ns == 0:  # with a coarse clock, it may be another message
+            value, quality = tag.point.shown.coerce(tag.prev, quality)
+        else:
+            value, quality = tag.update(sample, quality)
+        if since_ns or quality & BAD:
+            return value, quality
+        (tag.memory or tag.begin(sample)).doubt_step()
+        return value, worst(quality, UNCERTAIN | PARTIAL)
 
     def _would_doubt_step(self, tag: CalculatedTag) -> bool:
         """Return whether a total waits for another reading. Others would lose the one that they skip."""

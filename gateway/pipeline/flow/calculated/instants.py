@@ -26,6 +26,7 @@ class Instant(msgspec.Struct):
     cause: BatchCause = BatchCause.CYCLIC
     kind: BatchKind = BatchKind.SCAN
     is_retained: bool = False
+    is_redelivered: bool = False
 
     @property
     def is_change_driven(self) -> bool:
@@ -35,7 +36,14 @@ class Instant(msgspec.Struct):
 
 def instant_of(batch: Batch) -> Instant:
     """Return the time and cause of a batch."""
-    return Instant(batch.received_ns, batch.monotonic_ns, batch.cause, batch.kind, batch.is_retained)
+    return Instant(
+        batch.received_ns,
+        batch.monotonic_ns,
+        batch.cause,
+        batch.kind,
+        batch.is_retained,
+        batch.is_redelivered,
+    )
 
 
 def event_at(received_ns: int, monotonic_ns: int, cause: BatchCause = BatchCause.EVENT) -> Instant:

@@ -59,6 +59,10 @@ class Memory:
         """Record that the step from `result` may be incomplete, as when its last sample is lost."""
         self._has_gap, self._lacks_step = True, self._point.needs_previous_sample
 
+    def doubt_step(self) -> None:
+        """Record that the last result is marked, because a message may have counted twice or not at all."""
+        self.shows_gap, self._has_gap = True, False
+
     def end_mark(self) -> bool:
         """Return whether the last result was marked for a gap that has ended, and forget that."""
         has_ended, self.shows_gap = self.shows_gap and not self._has_gap, False

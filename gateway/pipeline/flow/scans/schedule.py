@@ -41,8 +41,8 @@ class Entry(Generic[Key]):
     """One scan class of one device. If `every_ns` is 0, each scan starts when the previous one ends."""
 
     __slots__ = (
-        "every_ns", "first_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans",
-        "slot_ns",
+        "every_ns", "first_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "retry_ns",
+        "scans", "slot_ns",
     )  # fmt: skip
 
     def __init__(self, *, key: Key, group: Hashable, every_ns: int, first_ns: int, slot_ns: int) -> None:
@@ -52,6 +52,7 @@ class Entry(Generic[Key]):
         self.slot_ns: Final = slot_ns
         self.first_ns: Final = first_ns  # the period that follows may be short
         self.next_ns = first_ns
+        self.retry_ns: int | None = None  # of the last scan, if that was skipped
         self.is_running = False
         self.is_waiting = False
         self.scans = 0
@@ -101,6 +102,8 @@ class ScanSchedule(Generic[Key]):
                 entry.overruns += (now_ns - due_ns) // entry.every_ns
                 entry.next_ns = now_ns + entry.every_ns - (now_ns - entry.slot_ns) % entry.every_ns
                 self._push(entry)
+            elif entry.every_ns and due_ns != entry.retry_ns:  # it has been scanned since
+                continue
             if entry.is_running or entry.is_waiting:
                 entry.overruns += 1 if is_slot and due_ns >= entry.first_ns + entry.every_ns else 0
             else:
@@ -124,6 +127,7 @@ class ScanSchedule(Generic[Key]):
         if is_free:
             self._busy.pop(entry.group, None)
         if entry.every_ns:
+            entry.retry_ns = again_ns
             if again_ns is not None and again_ns < entry.next_ns:
                 self._push(entry, at_ns=again_ns)
         else:

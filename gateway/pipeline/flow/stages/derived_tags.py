@@ -345,10 +345,13 @@ class DerivedTags:
         if self._replay is not None:
             self._put(self._replay.due(wall_ns, now_ns))
 
-    def finish_replays(self) -> None:
-        """Put the results that still wait for scans or the end of a replay, because the gateway stops."""
+    def begin_stop(self) -> None:
+        """Drop the instants that will stay unfinished. Call it before the links stop."""
         if self.calculated is not None:
-            self._put(self.calculated.stop_waiting(self._clock.monotonic_ns(), only_overdue=False))
+            self.calculated.begin_stop()
+
+    def finish_replays(self) -> None:
+        """Put the results that still wait for the end of a replay, because the gateway stops."""
         if self._replay is not None and not self._hub.is_blocked():
             self._put(self._replay.finish(*self._now()))
 

@@ -122,3 +122,14 @@ def test_device_starts_are_staggered_on_a_common_grid() -> None:
     assert spread == [0, 300, 650]
     assert on_grid(0) == 0
     assert on_grid(1) == on_grid(50 * MS) == 50 * MS
+
+
+def test_a_scan_that_has_caught_up_is_not_retried():
+    """A second scan in one period would be calculated device by device."""
+    schedule = ScanSchedule[str]()
+    schedule.add("meter", group="meter", every_ns=1000, first_ns=0)
+    assert schedule.due(0) == ["meter"]
+    schedule.done("meter", 0, again_ns=500)  # the link is not up yet
+    assert schedule.scan_now("meter") == ["meter"]
+    schedule.done("meter", 300)
+    assert (schedule.due(500), schedule.due(1000)) == ([], ["meter"])
