@@ -128,6 +128,8 @@ class Client:
     def _is_positive(self, kind, awaited):
         while True:
             found, cause = self.causes.get(timeout=self.timeout_s)
+            if awaited == CONFIRMATION and cause == TERMINATION | NEGATIVE:
+                continue  # of an earlier command: the switches of `Device` never move
             if found == kind.value and (cause == awaited or cause & NEGATIVE):
                 return cause == awaited
 
