@@ -44,3 +44,6 @@ class Dnp3Dialect(Dialect):
     def classify(self, type_name: object) -> tuple[object, bool]:
         name = str(type_name).lower().partition(":")[0]  # an address has its type
         return name in {"bi", "dbi", "crob"}, name in _COMMANDS
+
+    def state_count(self, type_name: object) -> int:
+        return {"bi": 2, "dbi": 4}.get(str(type_name).lower().partition(":")[0], 0)

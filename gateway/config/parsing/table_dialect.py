@@ -44,3 +44,7 @@ class Dialect:
     def classify(self, type_name: object) -> tuple[object, bool]:
         """Return what a type has in common with the type of its commands, and whether it is a command."""
         return type_name, False
+
+    def state_count(self, type_name: object) -> int:  # noqa: ARG002 - used by subclasses
+        """Return 2 for the type of a single point, 4 for that of a double point, and otherwise 0."""
+        return 0

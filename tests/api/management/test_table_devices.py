@@ -84,7 +84,7 @@ def test_a_list_of_twenty_meters(rig):
     assert (meter.model.unit, meter.attributes["room"], "energy-total" in meter.tags) == (21, "021", True)
     again = upload(rig, table.replace(";21;", ";99;"), remove="true")
     assert (again["is_saved"], again["missing"]["count"]) == (False, 0)
-    assert again["notes"] == ["The device m21 exists and keeps its settings. The file differs in: unit."]
+    assert [(error["row"], error["column"]) for error in again["errors"]] == [(22, "unit")]
 
 
 def test_a_device_with_a_map_moves_to_another_gateway(rig):

@@ -205,7 +205,7 @@ def test_a_wrong_table_is_rejected_with_its_cause(site, table, message):
 
 
 ROWS = [
-    ["Tag", "Text", "Centre Common Address", "CENTRE address", "centre type"],
+    ["Tag", "# Text", "Centre Common Address", "CENTRE address", "centre type"],
     ["bay/u1", "Süd", 1, 1001, "float"],
 ]
 TEXT = "\r\n".join(";".join(map(str, row)) for row in ROWS)
@@ -225,7 +225,7 @@ TEXT = "\r\n".join(";".join(map(str, row)) for row in ROWS)
     ids=["bom", "cp1252", "utf-16", "headings", "decimals", "case", "xlsx"],
 )
 def test_files_as_spreadsheets_save_them(bare, data):
-    assert "The column 'text' is ignored" in bare.run(data)
+    bare.run(data)
     assert {tag: point.at for tag, point in bare.points("centre").items()} == {"bay/u1": 1001}
 
 

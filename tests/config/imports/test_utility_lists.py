@@ -81,9 +81,11 @@ def test_a_column_that_could_change_a_value_is_not_left_out(tmp_path, title, cel
     site.run(f"tag,scada address,# {title}\nbay/u2,ai:1,{cell}")
 
 
-def test_texts_and_row_numbers_are_ignored_with_a_note(bare):
-    output = bare.run("No.,tag,scada address,Meldetext\n1,bay/u1,ai:1,U L1\n2,bay/u2,ai:2,U L2")
-    assert output.count("is ignored") == 2
+def test_all_columns_that_are_not_imported_are_named_at_once(bare):
+    rows = "\n1,bay/u1,ai:1,0.1 A,,x,\n2,bay/u2,ai:2,,inverted,,"
+    output = bare.run("No.,tag,scada address,Resolution,Polarity,,Spare" + rows, code=78)
+    assert "not imported: 'no.', 'resolution', 'polarity', column 6. " in output
+    bare.run("#,tag,scada address,# Resolution,#Polarity,#,Spare" + rows)
 
 
 @pytest.mark.parametrize(("order", "address"), [("high-first", 0x0A021F), ("low-first", 0x1F020A)])

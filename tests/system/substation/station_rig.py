@@ -91,7 +91,7 @@ def configuration(serial_port: Path) -> dict[str, Any]:
 
 def signal_list() -> bytes:
     """Return the utility's spreadsheet, as a German Excel saves it. A DNP3 control has a row of its own."""
-    rows = [["tag", "Meldetext", "iec common address", "iec address", "iec type", "iec command address"]]
+    rows = [["tag", "# Meldetext", "iec common address", "iec address", "iec type", "iec command address"]]
     rows[0] += ["dnp class", "dnp address", "dnp command address"]
     for name, signal in SIGNALS.items():
         is_switch = signal.kind == "double"

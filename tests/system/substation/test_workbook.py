@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 STATION = 47  # of c104, at both ends
 METERS = range(297)
 TITLES = [
-    "device", "tag", "Text", "at", "type", "scale", "centre CA", "centre IOA", "centre TI", "centre scale",
+    "device", "tag", "# Text", "at", "type", "scale", "centre CA", "centre IOA", "centre TI", "centre scale",
     "ua type", "ua scale", "ua write", "device.link", "device.unit", "device.common_address", "link.driver",
     "link.host",
 ]  # fmt: skip
@@ -27,7 +27,7 @@ def signal_list(station_port, plant_port):
     """Return 300 signals, two with a command in a row of its own. 0.7.254 is 2046, and 0.8.1 is 2049."""
     rows = [
         ["bay", "level", "Pegel", 1011, "M_ME_NB_1", 0.01, STATION, "0.0.1", 11, 0.1, "int32", 0.01, "yes"],
-        ["bay", "level", "Sollwert", 2049, "C_SE_NB_1", None, STATION, "0.8.1", "C_SE_NB_1"],
+        ["bay", "level", "Sollwert", 2049, "C_SE_NB_1", 0.01, STATION, "0.8.1", "C_SE_NB_1", 0.1],
         ["bay", "voltage", "U", 1013, "M_ME_NC_1", None, STATION, "0.0.2", "M_ME_NA_1", 7],
         ["bay", "breaker", "Q0", 1003, "M_DP_NA_1", None, STATION, "0.0.3", "M_DP_TB_1"],
         ["bay", "breaker", "Q0 Befehl", 2046, "C_DC_NA_1", None, STATION, "0.7.254", "C_DC_NA_1"],

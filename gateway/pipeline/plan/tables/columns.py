@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import difflib
-import re
 from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
 from typing import Final
 
 import msgspec
@@ -25,14 +22,11 @@ from gateway.config.secrets.secret_fields import fields_of
 from gateway.core.formatting import first_few
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.signal_list import HEADINGS
-from gateway.pipeline.plan.tables.site_tags import FIRST_COLUMNS, TagTables
+from gateway.pipeline.plan.tables.site_tags import TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagSheet, cell_at, normalise_title
 
 NO_VALUE: Final = frozenset({"", "-", "\u2013", "\u2014"})
 _DESCRIBING: Final = frozenset({*HEADINGS, "at", "tag_unit", "access"})  # in the exports of served points
-_SETTING: Final = re.compile(r"scal|fa[ck]tor|multipl|gain|offset|ratio\b|invert|invers|negat|deadband|sbo")
-_NUMBER: Final = re.compile(r"[-+\u2212]?[0-9][0-9.,/e -]*%?")
-_SIMILARITY_MIN: Final = 0.8
 
 
 class Server(msgspec.Struct, frozen=True, eq=False):
@@ -66,7 +60,7 @@ def servers_of(tables: TagTables) -> Iterator[Server]:
 
 
 class Columns:
-    """The position of each key. A column that could change a value is never ignored."""
+    """The position of each key. Only the user can leave out a column that has cells."""
 
     def __init__(
         self,
@@ -81,7 +75,6 @@ class Columns:
         self.of_tags: Final[dict[str, int]] = {}
         self.of_servers: Final[dict[Server, dict[str, int]]] = {}
         self.errors: Final[list[RowError]] = []
-        self.notes: Final[list[str]] = []
         self.needs_octets = False
         self._sheet, self._tables, self._sources, self._octets = sheet, tables, sources, octets
         self._servers: Final = list(servers_of(tables))
@@ -92,11 +85,15 @@ class Columns:
         }
         others = {at: title for at, title in titles.items() if not self._add(at, self._own_keys(title))}
         named = {server: set(keys) for server, keys in self.of_servers.items()}
-        for at, title in others.items():
-            if (sources is not None or title not in _DESCRIBING) and not self._add(
-                at, self._bare(title, named)
-            ):
-                self._skip(at, title)
+        unknown = [
+            at
+            for at, title in others.items()
+            if (sources is not None or title not in _DESCRIBING)
+            and not self._add(at, self._bare(title, named))
+        ]
+        if sources is None:  # in a table of tags, such cells are errors of their rows
+            unknown += [at for at, title in enumerate(sheet.header.cells) if not title]
+        self._reject_unknown(unknown)
         if sources is None and not self.of_servers and "protocol" not in sheet.header.cells:
             example = first_few([f"'{server.name} address'" for server in self._servers], 5)
             expected = f"titles such as {example}" if example else "a link with role: server in the site"
@@ -156,40 +153,29 @@ class Columns:
                 self._error(title, "found this column twice, expected it once")
         return bool(fits)
 
-    def _skip(self, at: int, title: str) -> None:
-        cells = [cell for row in self._sheet.rows if (cell := cell_at(row, at)) not in NO_VALUE]
-        models = [server.models.point for server in self._servers]
-        keys = sorted(
-            {*FIRST_COLUMNS, "range", "expr", *(key for model in models for key in fields_of(model))}
-        )
-        server = next((s for s in self._servers if title.startswith(f"{normalise_title(s.name)}_")), None)
-        if server is not None:
-            own = title.removeprefix(f"{normalise_title(server.name)}_")
-            expected = (
-                f"a key of the points of {server.name}{did_you_mean(own, fields_of(server.models.point))}"
+    def _reject_unknown(self, places: Sequence[int]) -> None:
+        """Add one error for all columns that have cells and no meaning, since any may change a value."""
+        titles, rows = self._sheet.header.cells, self._sheet.rows
+        used = [at for at in places if any(cell_at(row, at) not in NO_VALUE for row in rows)]
+        if used:
+            found = ", ".join(
+                f"'{clip(titles[at])}'{self._hint(titles[at])}" if titles[at] else f"column {at + 1}"
+                for at in used
             )
-        elif self._sources is None and self._tables.is_key(title):
-            expected = "a server's name before it, or a column 'device' to change the tags"
-        elif _SETTING.search(title) or difflib.get_close_matches(title, keys, 1, _SIMILARITY_MIN):
-            expected = "a key of the tags, of `device.`, or of a server after its name"
-        else:
-            expected = "a key, because it has numbers or yes and no" if _are_settings(cells) else ""
-        if "inver" in title or "negat" in title:
-            expected = "a column `expr` with `not value` in the inverted rows"
-        if expected and cells:
-            self._error(title, f"found a column that is not imported, expected {expected}. To skip it, "
-                        "start its title with #")  # fmt: skip
-        else:
-            self.notes.append(f"The column '{clip(title)}' is ignored, because it is no key.")
+            self._error(
+                titles[used[0]] if len(used) == 1 else "",
+                f"found columns that are not imported: {found}. Give each a key as its title, such as "
+                "`scale`, `expr` (with `not value` to invert) or `write.mode`, after the server's name for a "
+                "served point. To skip one, start its title with #",
+            )
+
+    def _hint(self, title: str) -> str:
+        for server in self._servers:
+            if (own := title.removeprefix(f"{normalise_title(server.name)}_")) != title:
+                return f" (no key of {server.name}{did_you_mean(own, fields_of(server.models.point))})"
+        if self._sources is None and self._tables.is_key(title):
+            return " (it needs a server's name, or a column 'device' to change the tags)"
+        return ""
 
     def _error(self, title: str, text: str) -> None:
         self.errors.append(RowError(self._sheet.header.number, title, text))
-
-
-def _are_settings(cells: Sequence[str]) -> bool:
-    """Return whether a column has mostly numbers, or yes and no, and does not just count the rows."""
-    counts = [int(cell) for cell in cells if cell.isdecimal() and len(cell) < 10]
-    if len(counts) == len(cells) and counts[:1] <= [1] and all(a < b for a, b in pairwise(counts)):
-        return False
-    values = sum(bool(_NUMBER.fullmatch(cell)) or cell.lower() in tag_cells.ANSWERS for cell in cells)
-    return 2 * values >= len(cells)

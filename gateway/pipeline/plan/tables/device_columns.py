@@ -1,6 +1,7 @@
 """The columns `device.KEY` and `link.KEY` of a table, which create the devices and links that are missing.
 
 They never change an existing one: rows are often copied from one device to another, with its address.
+A cell that contradicts it is an error, because the row's tag would read or command another peer.
 """
 
 from __future__ import annotations
@@ -13,10 +14,14 @@ from typing import Any, Final, NamedTuple
 from gateway.config.editing.document import Path
 from gateway.config.editing.operations import Operation
 from gateway.config.editing.short_forms import Settings, merged
+from gateway.config.editing.style import format_inline
+from gateway.config.imports.addresses import valid_model
+from gateway.config.kinds import DriverModels
 from gateway.config.model import UID, Model
 from gateway.config.models import Device
 from gateway.config.parsing.scalars import clip
-from gateway.config.parsing.table_dialect import CellError
+from gateway.config.parsing.table_dialect import CellError, OctetOrder, OctetOrderError
+from gateway.config.parsing.tree import to_python
 from gateway.config.resolve.identities import driver_of
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables import tag_cells
@@ -45,13 +50,18 @@ class _Entry(NamedTuple):
 class DeviceColumns:
     """Reads the settings of devices and links. In a table without tags, the prefix `device.` is optional."""
 
-    def __init__(self, tables: TagTables, sheet: TagSheet, errors: list[RowError]) -> None:
+    def __init__(
+        self, tables: TagTables, sheet: TagSheet, errors: list[RowError], octets: OctetOrder
+    ) -> None:
         """Errors are appended to `errors`."""
         self.columns: Final[dict[int, _Column]] = {}
         self._tables: Final = tables
         self._errors: Final = errors
         self._new: Final[dict[tuple[str, str], _Entry]] = {}
-        self._ignored: Final[dict[str, dict[str, None]]] = {}  # the columns that differ, by existing device
+        self._octets: Final = octets
+        self._has_tags: Final = TAG in sheet.header.cells
+        self._checked: Final[set[tuple[str, _Column, str]]] = set()  # cells of existing devices and links
+        self.needs_octets = False
         self.unknown: Final[dict[int, str]] = {}  # ignored columns, such as `remarks`
         header = sheet.header
         known_keys = set() if TAG in header.cells else _known_keys(tables, sheet)
@@ -61,7 +71,9 @@ class DeviceColumns:
             if not keys or owner not in {DEVICE, _LINK}:
                 if title in {DEVICE, ""} or TAG in header.cells:
                     continue
-                if not _resembles_key(owner, known_keys, has_unit="unit" in header.cells):
+                if title.startswith("#") or not _resembles_key(
+                    owner, known_keys, has_unit="unit" in header.cells
+                ):
                     self.unknown[at] = title
                     continue
                 owner, keys = DEVICE, title.split(".")
@@ -89,20 +101,18 @@ class DeviceColumns:
                 seen.add(cells)
                 for column, cell in zip(self.columns.values(), cells[1:], strict=True):
                     if cell:
-                        self._read(device, row, column, cell)
+                        self._read(device, row, column, cell, uses_commas=uses_commas)
         return [
-            Operation("add", path, self._settings(entry, self._model(*path), uses_commas=uses_commas))
+            Operation("add", path, self._settings(path, entry, uses_commas=uses_commas))
             for path, entry in self._new.items()
         ]
 
     def notes(self) -> list[str]:
-        """Return a note for each unknown column, and each existing device with other settings in the file."""
+        """Return a note for each unknown column of a list of devices."""
         return [
             f"The column '{clip(title)}' is ignored, because devices have no such key."
             for title in self.unknown.values()
-        ] + [
-            f"The device {name} exists and keeps its settings. The file differs in: {', '.join(titles)}."
-            for name, titles in self._ignored.items()
+            if not title.startswith("#")
         ]
 
     def locate(self, path: Path, text: str) -> RowError:
@@ -115,23 +125,44 @@ class DeviceColumns:
                 return RowError(row, column.title, text)
         return RowError(entry.row, section.removesuffix("s"), text)
 
-    def _read(self, device: str, row: Row, column: _Column, cell: str) -> None:
-        name, text = device if column.section == "devices" else self.cell(row, _LINK), ""
-        existing = self._tables.settings(column.section).get(name)
-        if device in self._tables.settings("devices"):
-            if not _has_value(existing, column.keys, cell):
-                self._ignored.setdefault(device, {})[column.title] = None
+    def _read(self, device: str, row: Row, column: _Column, cell: str, *, uses_commas: bool) -> None:
+        devices, is_device, text = self._tables.settings("devices"), column.section == "devices", ""
+        name = device if is_device else self.cell(row, _LINK) or str(devices.get(device, {}).get(_LINK, ""))
+        if name in self._tables.settings(column.section):
+            is_for_tags = self._has_tags and is_device and column.keys in {("defaults",), ("use",)}
+            if is_for_tags and self.cell(row, "defaults"):  # the tags get the differences as their own
+                return
+            if (name, column, cell) not in self._checked:
+                self._checked.add((name, column, cell))
+                self._compare(name, row.number, column, cell, uses_commas=uses_commas)
         elif not name:
             text = "found a setting of a link, expected its name too, in the column device.link"
-        elif existing is None:
+        elif device not in devices:  # otherwise the link's name contradicts the device
             entry = self._new.setdefault((column.section, name), _Entry(row.number, {}))
             first, number = entry.cells.setdefault(column, (cell, row.number))
             if first != cell:
                 text = f"found '{clip(cell)}' for {clip(name)}, expected '{clip(first)}' as in row {number}"
-        elif not _has_value(existing, column.keys, cell):  # the new device would read another peer
-            text = f"found '{clip(cell)}', expected the setting of the existing link {name}, or a new link"
         if text:
             self._errors.append(RowError(row.number, column.title, text))
+
+    def _compare(self, name: str, row: int, column: _Column, cell: str, *, uses_commas: bool) -> None:
+        """Add an error unless a cell means what an existing device or link has, perhaps as a default."""
+        path, first = (column.section, name), column.keys[0]
+        settings = own = self._tables.settings(column.section)[name]  # whose secrets are hidden
+        if (inherited := self._tables.workspace.inherited_at(settings.get("use"), (first,))) is not None:
+            settings = merged({first: to_python(inherited)}, settings)
+        if _has_value(settings, column.keys, cell):
+            return
+        error_count = len(self._errors)
+        stated = self._settings(path, _Entry(row, {column: (cell, row)}), uses_commas=uses_commas)
+        model = self._model(*path)
+        old, new = valid_model(model, settings), valid_model(model, merged(settings, stated))
+        if len(self._errors) == error_count and (old is None or new is None or dict(old) != dict(new)):
+            kind, value = column.section.removesuffix("s"), tag_cells.key_in(own, ".".join(column.keys))
+            expected = "the same" if value is None else clip(format_inline(value))
+            remedy = f"correct the cell, change the {kind} first, or name a new {kind}"
+            text = f"found '{clip(cell)}', expected {expected} as in the existing {kind} {name}: {remedy}"
+            self._errors.append(RowError(row, column.title, text))
 
     def _text_at(self, path: Path) -> str:
         """Return a setting of a new device or link, or else of the configuration."""
@@ -140,21 +171,31 @@ class DeviceColumns:
             return self._tables.workspace.text_at(path)
         return next((cell for column, (cell, _) in entry.cells.items() if column.keys == tuple(keys)), "")
 
-    def _model(self, section: str, name: str) -> type[Model]:
-        """Return the model of a new device or link, which depends on its driver."""
-        kinds, is_device = self._tables.workspace.kinds, section == "devices"
-        driver = (
-            driver_of(self._text_at, kinds, name) if is_device else self._text_at((section, name, "driver"))
-        )
-        models = kinds.drivers.get(driver)
-        return Device if models is None else models.device if is_device else models.link
+    def _driver(self, section: str, name: str) -> DriverModels | None:
+        kinds = self._tables.workspace.kinds
+        if section == "devices":
+            return kinds.drivers.get(driver_of(self._text_at, kinds, name))
+        return kinds.drivers.get(self._text_at((section, name, "driver")))
 
-    def _settings(self, entry: _Entry, model: type[Model], *, uses_commas: bool) -> Settings:
+    def _model(self, section: str, name: str) -> type[Model]:
+        """Return the model of a device or link, which depends on its driver."""
+        models = self._driver(section, name)
+        return Device if models is None else models.device if section == "devices" else models.link
+
+    def _settings(self, path: tuple[str, str], entry: _Entry, *, uses_commas: bool) -> Settings:
         settings: Settings = {}
+        model, driver = self._model(*path), self._driver(*path)
         for column, (cell, row) in entry.cells.items():
+            key = ".".join(column.keys)
             try:
-                value = tag_cells.value_for(model, ".".join(column.keys), cell, uses_commas=uses_commas)
+                read = (
+                    driver.tag.table_dialect.read({key: cell}, self._octets)
+                    if driver and "." not in key
+                    else {}
+                )
+                value = tag_cells.value_for(model, key, read.get(key, cell), uses_commas=uses_commas)
             except CellError as error:
+                self.needs_octets |= isinstance(error, OctetOrderError)
                 self._errors.append(RowError(row, column.title, str(error)))
                 continue
             if (column.keys in _NAMES or column.keys[:-1] == ("attributes",)) and not isinstance(value, str):

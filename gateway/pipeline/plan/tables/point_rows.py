@@ -18,6 +18,7 @@ from gateway.config.resolve.served_tables import source_tag
 from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.encoding.csv_reader import Row
 from gateway.pipeline.plan.tables.columns import NO_VALUE, Columns, Server
+from gateway.pipeline.plan.tables.joined_rows import command_effect
 from gateway.pipeline.plan.tables.listed_points import ListedPoint, build_point, values_of, without_defaults
 from gateway.pipeline.plan.tables.signal_list import point_cells
 from gateway.pipeline.plan.tables.tag_sheet import cell_at
@@ -108,7 +109,12 @@ class PointRows:
         signals = [signal for signal in signals if signal not in commands]
         shown = [point for point in points if not point.point.model.command_only]
         separate = {classify(point.values.get("type"))[0] for point in points if point not in shown}
-        statuses = [(s, (shown[0].values if len(shown) == 1 else {}) | s.values) for s in signals] or [
+
+        def with_served(signal: _Signal) -> Settings:
+            same = [point for point in shown if self._has_same_place(signal, point)] or shown
+            return (same[0].values if len(same) == 1 else {}) | signal.values
+
+        statuses = [(signal, with_served(signal)) for signal in signals] or [
             (_Signal(commands[0].row, commands[0].tag, p.point.numbers | {"at": p.values["at"]}), p.values)
             for p in shown
         ]
@@ -119,7 +125,8 @@ class PointRows:
             for status, known in statuses if address and family not in separate else ():
                 is_alike = all(known.get(key) == values[key] for key in shared)
                 is_free = status.values.get(COMMAND_AT, address) == address
-                if is_alike and is_free and classify(known.get("type")) == (family, False):
+                is_of_kind = classify(known.get("type")) == (family, False)
+                if is_alike and is_free and is_of_kind and self._converts_alike(status, known, command):
                     stated = without_defaults(model, values) | {COMMAND_AT: address}
                     status.values = values | status.values | stated
                     signals += [] if status in signals else [status]
@@ -128,6 +135,25 @@ class PointRows:
                 command.values = {"write": True} | command.values | {"command_only": True}
                 signals.append(command)
         return signals
+
+    def _converts_alike(self, status: _Signal, known: Settings, command: _Signal) -> bool:
+        """Return whether a command row may share its signal's point, whose keys convert commands too.
+
+        `known` has the row's values over those of the site. A point that takes commands keeps its keys.
+        """
+        takes_commands = COMMAND_AT in known and status.values.get("write", True)
+        inherited = status.values if takes_commands else known
+        for key in ("scale", "expr"):
+            if key not in command.values and inherited.get(key) is not None:
+                if key == "scale" or takes_commands:
+                    place = "its signal" if status.row == command.row else f"the signal's row {status.row}"
+                    remedy = "repeat it here" + (
+                        ", or set `write` to no in that row for a separate command" if key == "expr" else ""
+                    )
+                    text = f"found none for a command, expected {format_inline(inherited[key])} as in {place}"
+                    self._error(command.row, CellError(f"{text}: {remedy}", key))
+                return False
+        return True
 
     def _pair(
         self, signals: list[_Signal], points: list[_Served]
@@ -235,6 +261,10 @@ class PointRows:
         if not changes:
             self.unchanged += 1
             return
+        is_elsewhere = new.command_place and old.command_place not in {"", old.place}
+        if is_elsewhere and COMMAND_AT not in values and (keys_of_both := changes.keys() & {"scale", "expr"}):
+            text = f"found a change that also converts the commands at {old.command_place}"
+            raise CellError(f"{text}, expected their row too, or their command address", min(keys_of_both))
         is_accepted: bool | None = True
         if move := _describe_move(old, new):
             places = {"address", "command address", *(key.replace("_", " ") for key in old.numbers)}
@@ -261,7 +291,8 @@ class PointRows:
         elif old is not None and old.command_place:
             text = f"{text} with {', '.join(details)}" if details else ""
         if text:
-            self._review.confirm_output(f"{signal.tag}:{self._server.name}", text)
+            effect = command_effect(new.model.expr) if new.command_place else ""
+            self._review.confirm_output(f"{signal.tag}:{self._server.name}", text + effect)
 
 
 def _changes(old: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:

@@ -16,6 +16,7 @@ from gateway.config.site import Site
 from gateway.core.encoding.csv_reader import Row
 from gateway.core.formatting import first_few
 from gateway.core.point import INTERNAL_PREFIX
+from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.columns import NO_VALUE, Columns
 from gateway.pipeline.plan.tables.device_columns import DeviceColumns
@@ -59,18 +60,22 @@ class TableImport:
         self._operations: Final[list[Operation]] = []
         self._edits: Final[list[tuple[int, PointEdit]]] = []
         self._rows: Final[dict[str, int]] = {}  # the first row of each `device/tag`
+        self._command_rows: Final[dict[str, int]] = {}
         self._copied_from = ""  # the device of the file, if its rows are imported into another
         self._site: Site | None = None
-        self._device_columns: Final = DeviceColumns(tables, sheet, self.errors)
+        self._device_columns: Final = DeviceColumns(tables, sheet, self.errors, octets)
         is_list = names_tags(sheet)
         rows = [("", row) for row in sheet.rows] if is_list else self._create_devices(sheet.rows, device)
         sources = None if is_list else {self._tables.tag_model(name).table_dialect for name in dict(rows)}
         taken = {*self._device_columns.columns, *self._device_columns.unknown}
+        if is_list:
+            self._site = site()
+            exported = Planners(self._site).columns()  # which features add to `gateway points`
+            taken.update(at for at, title in enumerate(sheet.header.cells) if title in exported)
         self._columns: Final = Columns(sheet, self._tables, sources=sources, taken=taken, octets=octets)
         columns = self._columns
-        self.notes.extend(columns.notes)
         if not self.errors and not columns.errors:
-            self._site = site() if is_list or columns.of_servers else None
+            self._site = self._site or (site() if columns.of_servers else None)
             named = self._named_rows(rows, is_list=is_list)
             writable = (
                 self._check_tags(named) if is_list else self._compare_tags(named, review, removes=removes)
@@ -84,7 +89,7 @@ class TableImport:
                 self.unchanged += points.unchanged
                 self.omitted += points.omitted
         self.errors.extend(columns.errors)
-        self.needs_octets: Final = columns.needs_octets
+        self.needs_octets: Final = columns.needs_octets or self._device_columns.needs_octets
 
     @property
     def point_count(self) -> int:
@@ -110,7 +115,8 @@ class TableImport:
             if section == "expose":
                 error = RowError(edited.get(tag, self._rows.get(tag, 0)), "", text)
             elif section == "devices" and f"{name}/{tag}" in self._rows:
-                error = RowError(self._rows[f"{name}/{tag}"], key or TAG, text)
+                row = self._command_rows.get(f"{name}/{tag}") if key == "write" else None
+                error = RowError(row or self._rows[f"{name}/{tag}"], key or TAG, text)
             else:
                 error = self._device_columns.locate(path, text)
             self.errors.append(error if error.row else RowError(0, "", located))
@@ -229,6 +235,7 @@ class TableImport:
         tags.compare(rows, removes=removes)
         self._operations.extend(tags.operations)
         self.notes.extend(tags.notes)
+        self._command_rows.update(tags.command_rows)
         self.missing, self.unchanged, self.tag_count = tags.missing, tags.unchanged, len(tags.operations)
         return tags.writable
 

@@ -23,8 +23,9 @@ from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.tables import tag_cells
 from gateway.pipeline.plan.tables.columns import Columns
 from gateway.pipeline.plan.tables.device_columns import DeviceColumns
+from gateway.pipeline.plan.tables.joined_rows import JoinedRows, command_effect
 from gateway.pipeline.plan.tables.site_tags import Tags, TagTables
-from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, cell_at
+from gateway.pipeline.plan.tables.tag_sheet import DEVICE, RowError
 
 _SHOWN_CHARACTERS: Final = 300  # of a value in the preview
 _COMMAND_KEYS: Final = frozenset({"write", "scale", "expr", "convert", "unit"})  # and all keys of a driver
@@ -47,6 +48,7 @@ class TagRows:
         self.notes: Final[list[str]] = []
         self.missing: Final[list[str]] = []
         self.writable: Final[dict[str, bool]] = {}  # for each `device/tag` of the table, after the import
+        self.command_rows: Final[dict[str, int]] = {}  # 0 unless the tag's command has its own row
         self.unchanged = 0
         self._tables, self._columns, self._device_columns = tables, columns, device_columns
         self._review, self._copied_from, self._new_devices = review, copied_from, new_devices
@@ -62,8 +64,9 @@ class TagRows:
             tags, model = self._tables.tags(device), self._tables.tag_model(device)
             defaults, template = self._tables.defaults(device), self._tables.template(device)
             for name, own in listed.items():
-                cells = self._cells(model, own, tags.get(name, {}))
-                new = self._changed(device, model, own[0], cells, tags.get(name, {}))
+                joined = JoinedRows(self._columns, model, own, tags.get(name, {}), defaults)
+                self.command_rows[f"{device}/{name}"] = joined.command_row
+                new = self._changed(device, model, own[0], joined.cells, tags.get(name, {}))
                 self._compare(device, name, own[0], tags, new)
                 self._review_commands(f"{device}/{name}", tags.get(name), new, defaults)
             for name in tags:
@@ -74,40 +77,6 @@ class TagRows:
 
     def _error(self, row: Row, error: CellError) -> None:
         self._columns.reject(row.number, None, error)
-
-    def _cells(self, model: type[Tag], rows: list[Row], current: Settings) -> Cells:
-        """Join the rows of one tag. Further rows give its command, or repeat its cells for another point."""
-        dialect, parts, joined = model.table_dialect, [], Cells()
-        for row in rows:
-            cells = {key: cell_at(row, at) for key, at in self._columns.of_tags.items()}
-            try:
-                read = self._columns.read(cells, dialect)
-                parts.append((dialect.classify(read.get("type") or cells.get("type"))[1], row, read))
-            except CellError as error:
-                self._error(row, error)
-        shown = [current, *(cells for is_command, _, cells in parts if not is_command)]
-        kinds = [dialect.classify(keys.get("type") or keys.get("at")) for keys in shown]
-        has_status = any(kind and not is_command for kind, is_command in kinds)
-        for index, (is_command, row, read) in enumerate(sorted(parts, key=lambda part: part[0])):
-            cells = {key: cell for key, cell in read.items() if key not in {DEVICE, TAG}}
-            if is_command and has_status:
-                command = {"write.at": cells.pop("at", ""), "write.type": cells.pop("type", "")}
-                cells = {
-                    key: cell for key, cell in (cells | command).items() if cell and key != "description"
-                }
-            elif index and not self._columns.of_servers:
-                self._error(
-                    row, CellError(f"found {clip(read[TAG])} again (first: row {rows[0].number})", TAG)
-                )
-                continue
-            elif is_command:
-                cells["write"] = cells.get("write") or "yes"
-            for key, cell in cells.items():
-                joined[key] = first = joined.get(key) or cell
-                if cell and cell != first and key != "description":
-                    text = f"found '{clip(cell)}', expected '{clip(first)}' as in the tag's other row"
-                    self._error(row, CellError(text, key))
-        return joined
 
     def _changed(self, device: str, model: type[Tag], row: Row, cells: Cells, current: Settings) -> Settings:
         """Return a tag with the values of its cells, with regard to the device's identities and defaults."""
@@ -210,10 +179,13 @@ class TagRows:
         keys = [
             key for key in _differences(before, after) if key in _COMMAND_KEYS or key not in fields_of(Tag)
         ]
+        effect = command_effect(tag_cells.key_in(after, "write.expr") or after.get("expr"))
         if self.writable[name] and before.get("write") is None:
-            self._review.confirm_output(name, f"becomes writable, with write: {_shown(after, 'write', '')}")
+            self._review.confirm_output(
+                name, f"becomes writable, with write: {_shown(after, 'write', '')}{effect}"
+            )
         elif self.writable[name] and keys:
-            self._review.confirm_output(name, f"is written with another {', '.join(keys)}")
+            self._review.confirm_output(name, f"is written with another {', '.join(keys)}{effect}")
         elif "expr" in keys and "at" in before:
             self._review.confirm_output(name, f"gets another expr: {_shown(after, 'expr', 'none')}")
 

@@ -98,10 +98,10 @@ def test_preview_then_import(rig):
 @pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-8-sig"])
 def test_a_file_from_a_german_excel(rig, encoding):
     table = (
-        "sep=;\r\nOfen;;\r\n\r\nName;Address;Type;Unit;Deadband;Notes\r\nt;hr:5;int16;°C;0,5;x\r\n;;;;;\r\n"
+        "sep=;\r\nOfen;;\r\n\r\nName;Address;Type;Unit;Deadband;# Notes\r\nt;hr:5;int16;°C;0,5;x\r\n;;;;;\r\n"
     )
     preview = upload(rig, table.encode(encoding), device="oven", save="true")
-    assert "'notes' is ignored" in preview["notes"][-1]
+    assert preview["errors"] == []
     assert 't: {at: "hr:5", type: int16, unit: °C, deadband: 0.5}' in rig.draft_text()
 
 
