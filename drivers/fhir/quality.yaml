@@ -253,11 +253,40 @@ client: # destinations and `gateway probe fhir`
   a result that its report lists twice: {status: done, proof: [tests/pipeline/maps/test_maps_from_fhir.py]}
   a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   outdated texts of a sender that is not declared: {status: done, how: "a blank line replaces a preliminary one. Comments and addenda that may still apply are kept", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py, tests/system/hospital/test_report_versions.py]}
-  an addendum that is not marked as one:
+  "discontinued orders, addenda under the report's code, renumbered isolates, reflex tests and growing panels": {status: done, proof: [tests/drivers/fhir/results/test_fhir_withdrawals.py]}
+  an addendum that is marked as a correction:
     status: exempt
     risk: lost
-    when: "An addendum with the code of its report and `OBX-11` `A`, `C` or `F` replaces the report's text, unless it is a `TX` or `FT` text that starts with the word \"addendum\"."
+    when: "An addendum with the code of its report and `C` in `OBX-11` or `OBR-25` replaces the report's text if none of its lines starts with \"addendum\", or if it is longer than the report and repeats one of its lines."
     remedy: "Set its `OBX-11` to `B` with an edit."
+  a correction and an addendum that both overtake their report:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If an addendum with the report's code and then a correction arrive before the report, the correction replaces the addendum."
+    remedy: "Have the sender repeat the addendum."
+  a changed text that is not marked as a correction:
+    status: exempt
+    risk: wrong
+    when: "A changed final text is kept beside the stored one, even if that is the newer one and an old feed is sent again. So is a corrected report with an addendum that is no longer than the stored text, or repeats none of its lines."
+    remedy: "Declare whole reports or texts for a sender that repeats them."
+  a cancellation whose sender or service is unclear:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "`ORC-1` `OC` or `CR` counts as the laboratory's unless `MSH-3` is the authority of only the placer number. With `OBR-25` `X` and a filler number, it then cancels final results too. It does not reach results that were reported under another `OBR-4`, such as the parts of a profile."
+    remedy: "Set the placer's `OC` to `CA` with an edit. Have the laboratory cancel each service that it has reported."
+  a panel that does not name its organism:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A panel without `OBR-26.3` belongs to the organism that now has its number, unless a correction (`C`) of that organism arrives after the panel."
+    remedy: "Have the sender name the organism in `OBR-26.3`."
+  preliminary values of a device under one OBR-7:
+    status: exempt
+    risk: lost
+    when: "A final version of a report replaces all its `P` values with `OBX-18` if they had `OBR-25` `P` or `A`, an `OBX-14` other than `OBR-7`, and neither an MDC code nor that of a vital sign."
+    remedy: "If they are a series, set `OBX-11` to `R` with an edit."
   separate findings in TX or FT whose correction has no OBX-4:
     status: exempt
     risk: lost

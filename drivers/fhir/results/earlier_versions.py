@@ -63,6 +63,8 @@ def earlier_version(group: Group, versions: Sequence[Version]) -> list[Resource]
         versions = [item for item in versions if not (group.is_reading or identifier_value(item[0], READING))]
     if group.revises:
         return _revised_version(group, versions)
+    if group.instruction("provisional") == ["until-final"]:
+        versions = [version for version in versions if not is_provisional(version[0])]
     if unfinished := _unfinished_versions(group, versions):
         return unfinished
     if group.is_provisional:

@@ -78,7 +78,8 @@ class Group:
     effect: Effect = Effect.STATUS
     is_whole: bool = False  # for a report: it replaces all stored results, or all texts
     is_partial: bool = False  # for a report: it omits stored results, other than addenda, that stay
-    precedes_addendum: bool = False  # a newer addendum has the identifiers that the map gives this text
+    # the stored addenda that stay beside this text, and may have the identifiers that the map gives it
+    addenda: list[Resource] = field(default_factory=list)
     report: Group | None = None  # the report that refers to it
     members: list[Group] = field(default_factory=list)  # for a report: its observations, specimens and order
 
@@ -137,7 +138,11 @@ class Group:
     @property
     def repeats_results(self) -> bool:
         """Whether it is one of several versions of a report, each of which may repeat the final results."""
-        return any(item.is_provisional or item.revision is not Revision.NONE for item in self.observations)
+        results = self.observations
+        is_panel = len({item.key for item in results}) > 1 and any(
+            item.instruction("released") for item in results
+        )
+        return is_panel or any(item.is_provisional or item.revision is not Revision.NONE for item in results)
 
     @property
     def cancels_own_time(self) -> bool:

@@ -33,7 +33,7 @@ _FINALISED: Final = "finalised"  # the message that made it final without a valu
 _WHOLE: Final = "whole"  # the last version of a report that replaced all its results or texts
 _CONCLUDED: Final = "concluded"  # the last version of a report that replaced its conclusion
 _ENDED: Final = "ended"  # the result that gave an order its final status
-_CANCELLED: Final = "cancelled"  # the laboratory's cancellation of an order, which had no OBR-25
+_CANCELLED: Final = "cancelled"  # the laboratory's cancellation of an order, which had no report
 _RELEASED: Final = "released"  # the last message, if the result's OBX-14 was the time of its release
 _ADDED: Final = "added"  # the addendum that brought a line. 0.6.0 also marks its report
 _STATED: Final = "stated"  # for such a report: the last message that was no addendum
@@ -150,8 +150,13 @@ def added_at(stored: Resource) -> EventTime | None:
     return _times(stored).get(_ADDED)
 
 
+def as_addendum(stored: Resource) -> Resource:
+    """Return a line that has turned out to be an addendum, because an older text has arrived."""
+    return _with_time(stored, reported_at(stored), _ADDED)
+
+
 def cancelled_at(order: Resource) -> EventTime | None:
-    """Return when the laboratory cancelled an order without stating a status for its report."""
+    """Return when the laboratory cancelled an order without sending a report."""
     return _times(order).get(_CANCELLED) if order.get("status") == "revoked" else None
 
 
@@ -315,7 +320,7 @@ def _record_stage(times: PartTimes, time: EventTime, group: Group, stored: Resou
         times.record(_NO_ORIGINAL, time)
     if group.effect is Effect.REPLACES:
         times.forget(_ADDED)
-    elif group.effect is Effect.ADDS and group.type_ == OBSERVATION and stored is None:
+    elif group.effect is Effect.ADDS and group.type_ == OBSERVATION and not is_final(stored or {}):
         times.record(_ADDED, time)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.addenda import match_texts
 from drivers.fhir.results.cancellations import cancel_results
 from drivers.fhir.results.claims import Claims
 from drivers.fhir.results.earlier_versions import (
@@ -110,6 +111,7 @@ class Matcher:
         for group in of_type[REPORT]:
             if not group.stored:
                 await self._match_report(group)
+            await match_texts(group, self._lookup, self._claims)
         await self._match_observations(of_type[OBSERVATION])
         await self._match_readings(of_type[OBSERVATION])
         keep_earlier_addenda(of_type[OBSERVATION])

@@ -86,8 +86,9 @@ async def join_merged_records(state: PendingState) -> None:
         for moved in copies.moved:
             for own in copies.own:
                 await _join_orders(path_of(moved), path_of(own), state)
-    if reports:
+    if any(len(filed_under(item)) > 1 and not state.stated(key) for key, item in state.written(REPORT)):
         await link_organisms(state)
+    if reports:
         await present_reports(state)
 
 

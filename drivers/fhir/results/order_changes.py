@@ -108,8 +108,8 @@ async def _cancel(address: str, time: EventTime, state: PendingState, *, is_anno
     drafts = {key: item for key, item in older.items() if is_draft(item)}
     if is_announced and len(drafts) < len(older) and not is_pending:  # its values only answer questions
         raise UpdateRejectedError(
-            "found a cancelled order (ORC-1 OC or CR) without OBR-25 that has final results: set OBR-25 to X "
-            "to cancel them, or ORC-1 to OD if they stay"
+            "found a cancelled order that has final results: set OBR-25 to X and ORC-1 to OC, with OBR-3, to "
+            "cancel them, or ORC-1 to OD if they stay"
         )
     is_ended = is_pending or (len(drafts) == len(results) and not is_final(report))
     is_newer = (reported := reported_at(report)) is not None and time.is_before(reported)

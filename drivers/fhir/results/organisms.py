@@ -31,6 +31,7 @@ from drivers.fhir.results.lateness import (
     was_sent_before,
 )
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
+from drivers.fhir.results.order_changes import valid_results
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import UpdateRejectedError
@@ -39,6 +40,9 @@ _PARENT_NUMBERS: Final = {PLACER: "urn:edge-gateway:parent-placer", FILLER: "urn
 _SUB_ID: Final = {"text": "Observation sub-ID"}
 _SEPARATORS: Final = re.compile(r"[&^]")  # the parts of a sub-ID are components in OBX-4, and not in OBR-26
 _WORD: Final = re.compile(r"[^\W_]+")
+_SUSCEPTIBILITIES: Final = frozenset({"S", "I", "R", "MS", "VS", "NS", "SDD", "SYN-R", "SYN-S"})  # table 0078
+_PARENT_NOTE: Final = "Parent result: "  # the map writes OBR-26 after it
+_DETACHED: Final = "The parent result has changed. This result was reported for: "
 _OTHER_PANEL: Final = (
     "found a panel that would replace that of another organism, because OBR-26.2 does not tell them "
     "apart: give it its own number in OBR-3 and ORC-3"
@@ -82,13 +86,25 @@ async def link_organisms(state: PendingState) -> None:
                 state.address(reference_target(item)): item for item in objects(result.get("hasMember"))
             }
             if candidate.address == organisms[address]:
-                linked = linked | {item: {"reference": item} for item in members if item not in linked}
+                for item in members:
+                    if item not in linked and not _note(await state.get(item) or {}, _DETACHED):
+                        linked[item] = {"reference": item}
             elif not linked.keys().isdisjoint(members):
                 is_valid = result.get("status") != WITHDRAWN
                 if state.is_written(address) and is_valid and candidate.address not in organisms.values():
                     _require_same_panel(panel, organisms[address])
                 linked = {key: item for key, item in linked.items() if key not in members}
             state.put(candidate.address, result, with_list(result, "hasMember", list(linked.values())))
+    await _follow_parents(panels, cultures, candidates, organisms, state)
+
+
+async def _follow_parents(
+    panels: Mapping[str, Resource],
+    cultures: Mapping[str, list[Resource]],
+    candidates: Mapping[str, list[_Candidate]],
+    organisms: Mapping[str, str],
+    state: PendingState,
+) -> None:
     # An organism that a version omits is no longer listed by its culture.
     omitted = [
         (address, result)
@@ -96,21 +112,69 @@ async def link_organisms(state: PendingState) -> None:
         if result.get("status") == WITHDRAWN and "hasMember" in result
     ]
     for address, panel in panels.items():
-        members = list(map(state.address, targets(panel, "result")))
+        members, organism = list(map(state.address, targets(panel, "result"))), organisms[address]
         former = [
             _Candidate(key, result, panel)
             for key, result in omitted
             if set(members).intersection(targets(result, "hasMember"))
         ]
-        parent = _ending_parent(panel, cultures[address], candidates[address] + former, organisms[address])
-        if parent.get("status") in VOID or is_corrected(parent):
+        parent = _ending_parent(panel, cultures[address], candidates[address] + former, organism)
+        if parent.get("status") in VOID:
             await _end([*members, address], parent, state)
-        elif parent:  # a final name may only be more precise, so final results stay
-            await _end(
-                [item for item in members if is_provisional(await state.get(item) or {})], parent, state
-            )
-        elif await _has_other_organism(address, panel, organisms[address], state):
-            await _end([member for member in members if not state.is_written(member)], panel, state)
+        elif parent:
+            for member in members:
+                await _detach(member, panel, parent, _parent(panel)[2], state)
+            if is_corrected(parent) and not await valid_results(panel, state):
+                await _end([address], parent, state)
+        elif organism and "id" in panel and (state.is_written(address) or state.is_written(organism)):
+            await _detach_others(members, panel, organism, state)
+
+
+async def _detach_others(members: list[str], panel: Resource, address: str, state: PendingState) -> None:
+    """Detach the results that other versions of a panel have brought for a name that does not fit."""
+    organism, others = await state.get(address) or {}, set()
+    stored = await state.lookup.read(address) if is_corrected(organism) and "id" in organism else None
+    former = min(_names(stored or {}, ("display",)), default="")
+    for member in members:
+        named = "".join(_note(await state.get(member) or {}, _PARENT_NOTE).split("^", 2)[2:])
+        name = named or ("" if state.stated(member) else former)
+        if name and name != _parent(panel)[2] and not _may_name(name, organism):
+            await _detach(member, panel, organism, name, state)
+            others.add(member)
+    links = [
+        item
+        for item in objects(organism.get("hasMember"))
+        if state.address(reference_target(item)) not in others
+    ]
+    state.put(address, organism, with_list(organism, "hasMember", links))
+
+
+async def _detach(address: str, panel: Resource, parent: Resource, name: str, state: PendingState) -> None:
+    """Note the former name of a parent on its result, or withdraw a susceptibility that it disproves.
+
+    A final name may only be more precise, and a reflex test does not depend on the value that caused it.
+    """
+    result = await state.get(address)
+    if not result or result.get("status") in VOID:
+        return
+    time = reported_at(panel if was_sent_before(parent, panel) else parent)
+    if _is_susceptibility(result, panel) and (is_corrected(parent) or is_provisional(result)):
+        state.put(address, result, ended_at(result, time, WITHDRAWN))
+    elif not _note(result, _DETACHED):
+        noted = {**result, "note": [*objects(result.get("note")), {"text": f"{_DETACHED}{name}"}]}
+        state.put(address, result, ended_at(noted, time, str(result.get("status"))))
+
+
+def _note(result: Resource, start: str) -> str:
+    texts = (str(note.get("text")) for note in objects(result.get("note")))
+    return next((text for text in texts if text.startswith(start)), "")
+
+
+def _is_susceptibility(result: Resource, panel: Resource) -> bool:
+    """Return whether it has such a flag, or such a value for a numbered isolate."""
+    flags = {code for flag in objects(result.get("interpretation")) for code in _codes({"code": flag})}
+    values = {name.upper() for name in _names(result)} if _parent(panel)[1] else set()
+    return not _SUSCEPTIBILITIES.isdisjoint(flags | values)
 
 
 async def _end(addresses: list[str], cause: Resource, state: PendingState) -> None:
@@ -118,15 +182,6 @@ async def _end(addresses: list[str], cause: Resource, state: PendingState) -> No
     for address in addresses:
         if (resource := await state.get(address)) and resource.get("status") not in VOID:
             state.put(address, resource, ended_at(resource, reported_at(cause), status))
-
-
-async def _has_other_organism(address: str, panel: Resource, organism: str, state: PendingState) -> bool:
-    """Return whether a panel is sent again for a corrected organism that its stored text does not fit."""
-    if not (organism and state.is_written(address) and "id" in panel):
-        return False
-    result = await state.get(organism) or {}
-    former = _parent(await state.lookup.read(address) or {})[2] if is_corrected(result) else ""
-    return bool(former) and not _may_name(former, result)
 
 
 def _ending_parent(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from collections import Counter
 from contextlib import suppress
 from itertools import groupby
 from typing import Any, Final
@@ -10,7 +11,15 @@ from typing import Any, Final
 from drivers.fhir.conversions import PDF_START, joined_pdf
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.results.groups import OBSERVATION, REPORT, VOID
-from drivers.fhir.results.identity import KEY, TEXT, first_coding, identifier_value, objects, targets
+from drivers.fhir.results.identity import (
+    KEY,
+    KEY_AND_TIME,
+    TEXT,
+    first_coding,
+    identifier_value,
+    objects,
+    targets,
+)
 from drivers.fhir.results.lateness import added_at
 from drivers.fhir.updates.pending import PendingState, with_list
 
@@ -20,10 +29,10 @@ _ID_PREFIX: Final = "result-"  # tells these forms from those of other systems
 
 async def present_reports(state: PendingState) -> None:
     """Update the reports whose results bring a PDF or a text, or have brought one."""
+    written = dict(state.written(OBSERVATION))
+    texts = _text_names(list(written.values()))
     presented = {
-        address
-        for address, result in state.written(OBSERVATION)
-        if _pdf_files(result) or identifier_value(result, TEXT)
+        address for address, result in written.items() if _pdf_files(result) or _section_name(result) in texts
     }
     for address, report in state.written(REPORT):
         forms = objects(report.get("presentedForm"))
@@ -44,9 +53,18 @@ async def present_reports(state: PendingState) -> None:
         state.put(address, report, with_list(report, "presentedForm", [*own, *others]))
 
 
+def _text_names(results: list[Resource]) -> set[str]:
+    """Return the names of the texts: the results in TX or FT, and strings with several lines."""
+    strings = [result for result in results if "valueString" in result]
+    counts = Counter(identifier_value(result, KEY_AND_TIME) for result in strings)
+    lines = [result for result in strings if counts[identifier_value(result, KEY_AND_TIME) or "none"] > 1]
+    lines += [result for result in results if identifier_value(result, TEXT) or added_at(result)]
+    return set(map(_section_name, lines))
+
+
 def _whole_text(results: list[Resource]) -> list[dict[str, Any]]:
-    """Return the lines of the texts (TX, FT) as one attachment. Several sections get headings."""
-    names = {_section_name(result) for result in results if identifier_value(result, TEXT)}
+    """Return the lines of the texts as one attachment. Several sections get headings."""
+    names = _text_names(results)
     lines = [
         result
         for result in results

@@ -44,6 +44,8 @@ from drivers.fhir.results.identity import (
     without_identity,
 )
 from drivers.fhir.results.lateness import (
+    added_at,
+    as_addendum,
     ended_by_result,
     is_overtaken_by,
     stamp_completion,
@@ -128,6 +130,9 @@ class _Rewriter:
             return
         for line in group.obsolete:
             self._withdraw(group, line)
+        self.added.extend(
+            update_entry(line, as_addendum(line)) for line in group.addenda if not added_at(line)
+        )
         pairs, surplus = _pair_with_stored(group)
         for entry, stored in pairs:
             if group.type_ == SPECIMEN and stored:
@@ -338,7 +343,7 @@ def _is_section(group: Group) -> bool:
     resource = group.resource
     return group.type_ == OBSERVATION and (
         group.effect is Effect.ADDS
-        or group.precedes_addendum
+        or bool(group.addenda)
         or bool(section_of(resource))
         or is_addendum(resource)
     )

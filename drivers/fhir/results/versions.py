@@ -51,7 +51,6 @@ from drivers.fhir.updates.sets import RESULTS, omitted_status
 _NUMBER: Final = re.compile(
     r"[<>= ]*[-+]?\d[\d,.:/ -]*\S*"
 )  # such as `4,1 mmol/L`, which is stored as a string
-_ADDENDUM: Final = re.compile(r"\W*addend(um|a)\b", re.IGNORECASE)
 
 
 def classify(groups: Sequence[Group]) -> None:
@@ -60,7 +59,7 @@ def classify(groups: Sequence[Group]) -> None:
         if group.type_ == OBSERVATION:
             group.effect = _effect(group)
     for report in (group for group in groups if group.observations):
-        _classify_report(report)
+        classify_report(report)
 
 
 def _effect(group: Group) -> Effect:
@@ -73,11 +72,8 @@ def _effect(group: Group) -> Effect:
     return Effect.REPLACES if has_content or is_emptied else Effect.STATUS
 
 
-def _classify_report(report: Group) -> None:
-    for lines in () if is_declared(report) else _texts(report):
-        if _ADDENDUM.match(str(lines[0].resource.get("valueString"))):  # only its heading marks it
-            for group in (group for group in lines if group.effect is Effect.REPLACES):
-                group.effect = Effect.ADDS
+def classify_report(report: Group) -> None:
+    """Set `effect` and `is_whole` of a report from the effects of its observations."""
     stated = [
         group
         for group in report.observations
@@ -150,11 +146,11 @@ def keep_earlier_addenda(groups: Sequence[Group]) -> None:
             added.setdefault(group.report, []).append(group)
         elif group.effect is Effect.ADDS and not observed_value(group.resource):  # a blank line
             group.stored = [line for line in group.stored if not observed_value(line)]
-        elif group.effect is Effect.REPLACES and (
-            sent := sent_at(group)
-        ):  # an addendum can overtake its text
-            own = [line for line in group.stored if not ((time := added_at(line)) and sent.is_before(time))]
-            group.stored, group.precedes_addendum = own, len(own) < len(group.stored)
+        elif group.effect is Effect.REPLACES and not group.is_provisional and (sent := sent_at(group)):
+            # an addendum can overtake its text
+            later = [line for line in group.stored if (time := added_at(line)) and sent.is_before(time)]
+            group.stored = [line for line in group.stored if line not in later]
+            group.addenda += later
     for addendum in added.values():
         is_repeated = all(
             any(continues(entry, line) for line in group.stored)

@@ -85,3 +85,12 @@ def after(*bundles: Any) -> Records:
         [[]],
     )
     return records
+
+
+def at(minute):
+    return f"2020020107{minute:02}+0100"
+
+
+def message(type_, minute, *lines, sender="LAB", patient="A"):
+    start = header(type_, minute).replace("|LAB|", f"|{sender}|")
+    return bundle("hl7/hl7-to-fhir", start, f"PID|||{patient}^^^CLINIC", *lines)

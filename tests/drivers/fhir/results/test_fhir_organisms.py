@@ -195,3 +195,21 @@ def test_a_final_susceptibility_stays_if_the_final_culture_names_its_organism() 
     named = panel("2", {25: "P", 26: "600-7^2^Gram-negative rods"})
     draft = culture({"2": "Gram-negative rods"}, "P", {25: "P"}) + named
     assert valid_codes(History(*messages(draft, culture({"2": "Klebsiella"})))) == ["MEM"]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize(("status", "expected"), [("F", "final"), ("C", "entered-in-error")])
+def test_an_organism_does_not_inherit_the_results_of_another_with_its_number(status, expected, step):
+    first = culture({"2": "Klebsiella"}, "P", {25: "P"}) + panel("2", {25: "P"})
+    other = [obr("MIC", {26: "600-7^2^Proteus", 29: "P1^F1"}), "OBX||NM|CIP||1|||S|||F"]
+    history = History(*messages(first, culture({"2": "Proteus"}, status) + other)[::step] * 2)
+    assert linked(history) == {"Proteus": ["S"]}
+    (former,) = (item for item in history.resources_of_type("Observation") if "MEM" in str(item["code"]))
+    assert former["status"] == expected
+
+
+def test_a_corrected_organism_ends_a_panel_that_does_not_name_it():
+    first = culture() + panel("1") + panel("2", {26: "600-7^2"})
+    history = History(*messages(first, culture({"2": "Proteus"}, "C")) * 2)
+    results = [item for item in history.resources_of_type("Observation") if "valueQuantity" in item]
+    assert [item["status"] for item in results] == ["final", "entered-in-error"]

@@ -64,8 +64,8 @@ def test_a_correction_of_another_patients_report_is_dead_lettered() -> None:
     assert records.valid() == ["B 2 corrected"]
 
 
-@pytest.mark.parametrize(("specimen", "values"), [({}, "12"), ({15: "BLD"}, "2"), ({25: "P"}, "2")])
-def test_preliminary_values_of_a_device_are_a_series_unless_they_are_a_report(
+@pytest.mark.parametrize(("specimen", "values"), [({}, "12"), ({15: "BLD"}, "2"), ({25: "P"}, "12")])
+def test_preliminary_values_of_a_device_are_a_series_unless_they_have_a_specimen(
     specimen: Any, values: str
 ) -> None:
     times = enumerate((MONDAY, FRIDAY), 1)

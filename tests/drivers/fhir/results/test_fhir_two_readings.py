@@ -7,7 +7,17 @@ from itertools import permutations, product
 
 import pytest
 
-from tests.drivers.fhir.results.result_messages import MONDAY, PLACED, Records, after, header, obx, oru
+from tests.drivers.fhir.results.result_messages import (
+    MONDAY,
+    PLACED,
+    Records,
+    after,
+    at,
+    header,
+    message,
+    obx,
+    oru,
+)
 from tests.drivers.fhir.updates.update_rig import segment
 from tests.drivers.fhir.validation.map_rig import bundle
 
@@ -16,19 +26,10 @@ pytestmark = pytest.mark.slow
 PID = "PID|||A^^^CLINIC"
 
 
-def at(minute):
-    return f"2020020107{minute:02}+0100"
-
-
 def point(value, status, minute, *more, report="", is_released=False, sent=None):
     request = {22: at(minute if is_released else 50), 25: report or status}
     line = obx(value, status, more={2: "ST", 14: at(minute)})
     return oru(line, *more, obr=request, sent=minute if sent is None else sent)
-
-
-def message(type_, minute, *lines, sender="LAB", patient="A"):
-    start = header(type_, minute).replace("|LAB|", f"|{sender}|")
-    return bundle("hl7/hl7-to-fhir", start, f"PID|||{patient}^^^CLINIC", *lines)
 
 
 @pytest.mark.parametrize("minute", [1, 2, 3])
