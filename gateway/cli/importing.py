@@ -119,7 +119,7 @@ def import_command() -> click.Command:
         for name, importer in by_name.items()
     ]
     if SIGNALS not in by_name:  # a plug-in may have this name already
-        labels.append(f"{SIGNALS} (a table of tags and served points, with --into)")
+        labels.append(f"{SIGNALS} (a table of tags and their served addresses, with --into)")
     return click.Command(
         "import",
         callback=_import,

@@ -63,7 +63,7 @@ ACTIONS = {
     "service": "install reload uninstall upgrade-notes",
     "shadow": "confirm discard",
     "losses": "acknowledge",
-    "uplinks": "discard resend",
+    "uplinks": "discard forget resend",
     "user": "add allow certificate forbid password remove role",
 }
 

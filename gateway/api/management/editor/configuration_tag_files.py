@@ -1,4 +1,4 @@
-"""`/config/tags`: exports the tags of a draft as CSV or xlsx, and imports tags and served points into it."""
+"""`/config/tags`: exports the tags of a draft as CSV or xlsx, and imports tags and served addresses."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ExportQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     device: str = ""  # default: all devices
     format: Literal["csv", "xlsx"] = "csv"
-    template: bool = False  # add the served points, and the usual columns of every server
+    template: bool = False  # add the served tags, and the usual columns of every server
 
 
 class ImportQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,7 +82,7 @@ class ImportPreview(msgspec.Struct, frozen=True, kw_only=True):
 
     devices: TagList  # those that are created, each with its settings
     links: TagList  # likewise
-    added: TagList  # tags, and served points as `device/tag:server  keys`
+    added: TagList  # tags, and served tags as `device/tag:server  keys`
     changed: TagList  # a tag as `device/tag: key old → new; key old → removed`
     kept: TagList  # points that are left as they are, although their rows differ
     missing: TagList  # tags without a row; they are removed only with `remove`
@@ -131,7 +131,7 @@ class TagFileRoutes:
                 path=f"/config/{name}/import",
                 role=Role.ENGINEER,
                 handle=with_error_responses(self._import),
-                summary="Preview a table of tags and served points, which is the body, or import it.",
+                summary="Preview a table of tags and served addresses, which is the body, or import it.",
                 query=ImportQuery,
                 gives=preview,
             )

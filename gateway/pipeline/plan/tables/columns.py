@@ -26,7 +26,7 @@ from gateway.pipeline.plan.tables.site_tags import TagTables
 from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, RowError, TagSheet, cell_at, normalise_title
 
 NO_VALUE: Final = frozenset({"", "-", "\u2013", "\u2014"})
-_DESCRIBING: Final = frozenset({*HEADINGS, "at", "tag_unit", "access"})  # in the exports of served points
+_DESCRIBING: Final = frozenset({*HEADINGS, "at", "tag_unit", "access"})  # in the exports of served tags
 
 
 class Server(msgspec.Struct, frozen=True, eq=False):
@@ -166,7 +166,7 @@ class Columns:
                 titles[used[0]] if len(used) == 1 else "",
                 f"found columns that are not imported: {found}. Give each a key as its title, such as "
                 "`scale`, `expr` (with `not value` to invert) or `write.mode`, after the server's name for a "
-                "served point. To skip one, start its title with #",
+                "served tag. To skip one, start its title with #",
             )
 
     def _hint(self, title: str) -> str:
