@@ -25,6 +25,11 @@ class Termination:
         self.is_expected = False  # the device has reported such ends before
         self.is_positive: bool | None = None  # None until it arrives
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether it is expected and has not arrived."""
+        return self.is_expected and self.is_positive is None
+
 
 _TERMINATION: Final[ContextVar[Termination | None]] = ContextVar("termination", default=None)
 

@@ -24,7 +24,7 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 HOLD_S: Final = 1.0  # the longest that a mirror, and the events behind it, wait for the confirmation
-CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output to be read again
+CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output, or for that of a station
 POLL_S: Final = 0.2  # the same if the tag has the value already, so that it may report nothing
 READ_NS: Final = NS_PER_S  # before the timeout, the device is read, in case it is polled slowly
 _SINGLE_PRECISION: Final = 2.0**-23
@@ -110,7 +110,7 @@ class Mirrors:
             finally:
                 self._expected.remove(mirror)
                 self._returns.end(commanded, mirror.until_ns)
-                self._release(mirror)
+                self.release(mirror)
 
     def admit(self, asdu: Asdu) -> bool:
         """Return whether an ASDU of events may be sent now. If so, the caller must send it."""
@@ -120,7 +120,7 @@ class Mirrors:
         held = [mirror for mirror in mirrors if mirror.is_held]
         for mirror in held:
             mirror.timer = mirror.timer or asyncio.get_running_loop().call_later(
-                HOLD_S, self._release, mirror
+                HOLD_S, self.release, mirror
             )
         for mirror, elements in () if held else mirrors.items():
             if any(map(mirror.commanded.is_reached, elements)):
@@ -129,7 +129,6 @@ class Mirrors:
 
     async def complete(self, mirror: Mirror) -> bool:
         """Wait for the end of a confirmed command, and return whether its termination is positive."""
-        self._release(mirror)
         served, now_ns = mirror.served, self._clock.monotonic_ns()
         self._returns.confirm(served, mirror.commanded)
         timeout_ns = max(mirror.commanded.since_ns + served.travel_ns, now_ns + CHANGE_NS)
@@ -141,7 +140,11 @@ class Mirrors:
         # An output may be read later than its termination, but a position that is overdue has failed.
         is_over = mirror.is_required or not is_positive or self._has_value(mirror)
         mirror.until_ns = self._clock.monotonic_ns() + 1 if is_over else timeout_ns
-        return is_positive
+        # A station can still fail a command after the state has arrived.
+        termination, until_ns = mirror.termination, min(timeout_ns, self._clock.monotonic_ns() + CHANGE_NS)
+        while is_positive and termination.is_pending and self._clock.monotonic_ns() < until_ns:
+            await asyncio.sleep(POLL_S / 4)
+        return is_positive and termination.is_positive is not False
 
     async def _wait(self, mirror: Mirror, until_ns: int) -> bool:
         served, termination = mirror.served, mirror.termination
@@ -170,7 +173,8 @@ class Mirrors:
             has_waited = True
         return False
 
-    def _release(self, mirror: Mirror) -> None:
+    def release(self, mirror: Mirror) -> None:
+        """Let a mirror and the events behind it pass. Call it once the confirmation is sent."""
         mirror.is_held = False
         if mirror.timer is not None:
             mirror.timer.cancel()

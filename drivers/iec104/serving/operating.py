@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from drivers.iec104.information import COMMAND_OF, QU, qualifier_name
-from drivers.iec104.serving.mirrors import Mirrors
+from drivers.iec104.serving.mirrors import Mirror, Mirrors
 from drivers.iec104.serving.served import ServedObject
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS, QL_MASK, QOC_MASK, QOC_SHIFT, SELECT, SPI, STATE_MASK, Pulse
@@ -210,19 +210,19 @@ class CommandHandler:
         mask = {PointKind.SWITCH: SPI, PointKind.DOUBLE: STATE_MASK}.get(served.family.kind)
         state = asdu.columns[0][0] & mask if mask and action.operation is Operation.SET else None
         with self._mirrors.expect(served, value, state=state) as mirror:
-            if await self._send_to_device(asdu, served, value, action, selection):
+            if await self._send_to_device(asdu, mirror, action, selection):
                 is_done = await self._mirrors.complete(mirror)
                 self._reply(asdu, Cause.ACTIVATION_TERMINATION, negative=not is_done, reason="not completed")
 
     async def _send_to_device(
-        self, asdu: Asdu, served: ServedObject, value: Value, action: Action, selection: Selection | None
+        self, asdu: Asdu, mirror: Mirror, action: Action, selection: Selection | None
     ) -> bool:
         """Execute and confirm a command, and return whether it was executed.
 
         The confirmation is negative if the device rejected it or did not respond. If the device accepts it
         and fails later, the confirmation is positive and the termination negative.
         """
-        point = served.point
+        point = mirror.served.point
         result: CommandResult | None = None
         is_confirmed = False
 
@@ -230,12 +230,13 @@ class CommandHandler:
             nonlocal is_confirmed
             is_confirmed = True
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
+            self._mirrors.release(mirror)
 
         try:
             result = await self._command_service.command(
                 point.device,
                 point.tag,
-                value,
+                mirror.value,
                 issuer=self._issuer,
                 selection="" if selection is None else selection.id,
                 action=action,
