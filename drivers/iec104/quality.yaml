@@ -102,19 +102,23 @@ controlled station:
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
   return information caused by a remote command (cause 11), followed by the termination: {status: done, proof: &switching [tests/drivers/iec104/serving/test_iec104_switching.py]}
   a station's own causes 11 and 12, and its termination: {status: done, proof: *switching}
-  cause 11 for a control centre that is away during a restart: {status: todo, kind: defect, why: "the last 16 commands of an object are remembered in memory; the changes of others are sent as spontaneous, unless their station gave them a cause"}
+  cause 11 for a control centre that is away during a restart: {status: done, how: "for the events of IEC 104 and 101 stations", proof: *switching}
+  the same for other points: {status: todo, kind: defect, why: "for other protocols, for converted points and for a position that was only interrogated, the last 16 commands of an object are remembered in memory. After a restart of the gateway or the server, their queued changes are sent as spontaneous"}
   status events go before measurements: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
   a status event interrupts the response to an interrogation: {status: todo, kind: defect, why: "it waits for the end of the response, which takes a second for 1,000 measurements at 64 kbit/s"}
   a test client does not take the events of a control centre that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
-  the same if the test client was there first:
+  the same if the test client has been connected for a day longer than the control centre:
     status: todo
     kind: defect
     risk: lost
-    when: "Without `clients`, the queue belongs to the first address that connects, until another has been connected 24 hours later. If a test client had it and returns within that time, it takes the events of a control centre that is away. This also applies to a DNP3 master without `allow`."
+    when: "Without `clients`, a test client takes the events of a control centre that is away if it has been connected for 24 hours longer in all, or if it is connected 24 hours after it replaced the centre. This also applies to a DNP3 master without `allow`."
     remedy: "List the control centre's addresses under `clients`, or in the master's `allow`."
-    why: "only one address has a stored position"
+    why: "only time distinguishes a control centre from a test client"
+  no event is repeated while a queue waits for another address: {status: todo, kind: defect, why: "an address's progress is stored hourly, at a change of address and at a stop, so a crash repeats up to an hour of events. After a change of address, a station's next response repeats unchanged states once. This also applies to DNP3"}
+  an edit of a device repeats no unchanged state: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py, tests/drivers/iec104/serving/test_iec104_switching.py]}
+  the same in every case: {status: todo, kind: defect, why: "states are repeated as events if the edit also restarts the server, for a centre that is away during two edits, for the later parts of a scan that arrives in parts, and for a DNP3 master if another master reads values before the device has been read again"}
   a freeze returns a current total, or marks it: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_counter_freeze.py]}
-  a control centre learns of a device's lost events: {status: exempt, why: "the protocol has no such indication; health has a warning"}
+  a control centre learns of a device's lost events: {status: exempt, why: "the protocol has no such indication, and no tag shows it; the link has a warning, which raises a system alarm"}
   an edit keeps the connections: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py]}
   suppression of a switch's intermediate state: {status: done, how: "for tags of IEC 104, IEC 101 and DNP3", proof: [tests/drivers/iec104/test_iec104_intermediate.py]}
   each redundancy group gets every event once and in each point's order, across disconnects, stops and restarts: {status: done, how: "only unconfirmed events are resent", proof: [tests/drivers/iec104/test_iec104_cuts.py]}

@@ -58,6 +58,7 @@ class StaticData:
         """
         self.look: SnapshotGetter | None = None  # set before the server runs
         self.devices: DeviceReader | None = None  # for counters whose values are old
+        self.on_read: Final[list[Callable[[], None]]] = []  # called when a master reads current values
         self.changes = 0  # of the points and their deadbands
         self.zone: Final = zone
         self._now_ns: Final = now_ns
@@ -91,6 +92,8 @@ class StaticData:
 
     def read(self, group: int, variation: int, indexes: Sequence[int] | None) -> list[Objects] | Indications:
         """Return the objects for one header of a READ, or an error indication. See `Database.read`."""
+        for notify in self.on_read if group == CLASSES or group in self._points else ():
+            notify()
         if group == CLASSES:
             return self._class_0()
         if group == ATTRIBUTES:

@@ -124,6 +124,7 @@ class Master:
             )
             for number in CLASSES
         }
+        station.data.on_read.append(self._record_response)
         self.operator: Final = Operator(
             command_service=station.command_service,
             launch=station.launch,
@@ -215,6 +216,10 @@ class Master:
         if self.line is None:
             for reporter in self._reporters.values():
                 reporter.load()
+
+    def _record_response(self) -> None:
+        for reporter in self._reporters.values() if self.line is not None else ():
+            reporter.feed.record_response()
 
     def _refill(self) -> None:
         for reporter in self._reporters.values():

@@ -35,7 +35,7 @@ from drivers.iec104.wire.events import (
 )
 from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.session import Role, Session, State
-from drivers.iec104.wire.terms import TypeId
+from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.server.listener import Connection, Network, is_in_networks
 from gateway.core.bounded import QueueLimit
 from gateway.core.health.admission import Phase
@@ -228,6 +228,8 @@ class Client:
                         token.confirm()
             elif isinstance(event, Received) and not event.fault:
                 self._server.requests += 1
+                if event.asdu.type_id == TypeId.C_RD_NA_1:
+                    self._group.feed.record_response()
                 self._requests.handle(event.asdu)
             else:
                 self._handle_rare_event(event)
@@ -325,6 +327,8 @@ class Client:
         if len(self._answers) >= ANSWERS_MAX:
             self._server.state.refused[TOO_MANY_RESPONSES] += 1
             return False
+        if name[1:] != (Cause.PERIODIC,):  # cyclic points have no events
+            self._group.feed.record_response()
         encoder, (urgent, other) = self._group.encoder, self._group.feed.windows()
         after = encoder.urgent.taken + urgent, encoder.other.taken + other
         self._answers.append(PendingResponse(asdus, after, name))

@@ -24,7 +24,7 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 HOLD_S: Final = 1.0  # the longest that a mirror, and the events behind it, wait for the confirmation
-CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output, or for that of a station
+CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output, or for the station's
 POLL_S: Final = 0.2  # the same if the tag has the value already, so that it may report nothing
 READ_NS: Final = NS_PER_S  # before the timeout, the device is read, in case it is polled slowly
 _SINGLE_PRECISION: Final = 2.0**-23
@@ -119,9 +119,7 @@ class Mirrors:
         mirrors = {mirror: found for mirror in self._expected if (found := mirror.elements_in(asdu))}
         held = [mirror for mirror in mirrors if mirror.is_held]
         for mirror in held:
-            mirror.timer = mirror.timer or asyncio.get_running_loop().call_later(
-                HOLD_S, self.release, mirror
-            )
+            mirror.timer = mirror.timer or asyncio.get_running_loop().call_later(HOLD_S, self.release, mirror)
         for mirror, elements in () if held else mirrors.items():
             if any(map(mirror.commanded.is_reached, elements)):
                 mirror.is_sent.set()
@@ -142,7 +140,7 @@ class Mirrors:
         mirror.until_ns = self._clock.monotonic_ns() + 1 if is_over else timeout_ns
         # A station can still fail a command after the state has arrived.
         termination, until_ns = mirror.termination, min(timeout_ns, self._clock.monotonic_ns() + CHANGE_NS)
-        while is_positive and termination.is_pending and self._clock.monotonic_ns() < until_ns:
+        while is_positive and termination.is_pending and self._clock.monotonic_ns() < until_ns:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S / 4)
         return is_positive and termination.is_positive is not False
 

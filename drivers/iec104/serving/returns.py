@@ -1,4 +1,8 @@
-"""Decides which events are the return information of a client's command."""
+"""Decides which events are the return information of a client's command.
+
+The events of IEC 60870-5 stations get the cause in their native flags, so that the journal has it. For all
+others it is decided when they are sent.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,12 @@ from typing import Final
 
 from drivers.iec104.serving.served import ServedObject
 from drivers.iec104.wire.elements import STATE_MASK, Quality
-from gateway.core.batch import Batch
+from drivers.iec104.wire.terms import Cause
+from gateway.core import quality as q
+from gateway.core.batch import NATIVE_STATE_BITS, Batch, BatchCause, BatchKind, columns_of
+from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.reporting.batch_rows import expand_column, item_at, pack_column
+from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 
 _NEVER_NS: Final = 1 << 63
 # by object: the commands whose events a group that is away still gets as return information
@@ -32,10 +41,42 @@ class Commanded:
         )
 
 
+class _CauseRecorder:
+    """Watches the values of a station while a command lasts, and gives its return information the cause."""
+
+    def __init__(self, served: ServedObject, commanded: Commanded, snapshot: Snapshot) -> None:
+        self._served: Final = served
+        self._commanded: Final = commanded
+        self._snapshot: Final = snapshot
+
+    def __call__(self, batch: Batch) -> None:
+        is_over = batch.monotonic_ns >= self._commanded.until_ns
+        if is_over or (batch.monotonic_ns >= self._commanded.since_ns and self._record(batch)):
+            self._snapshot.watchers = tuple(item for item in self._snapshot.watchers if item is not self)
+
+    def _record(self, batch: Batch) -> bool:
+        """Mark the rows that lack a cause of the station, and return whether the state is reached."""
+        served = self._served
+        for row, column in enumerate(columns_of(batch)):
+            if column != served.column or (quality := item_at(batch.quality, row)) & q.BAD:
+                continue
+            flags = item_at(batch.native, row) or 0
+            is_event = batch.kind is BatchKind.EVENT and batch.cause is BatchCause.EVENT
+            if is_event and not quality & q.STALE and not flags >> NATIVE_STATE_BITS:
+                native = list(expand_column(batch.native, len(batch.values)))
+                native[row] = flags | Cause.RETURN_REMOTE << NATIVE_STATE_BITS
+                batch.native = pack_column(native)
+            elements = served.elements(served.event_type, batch.values[row], quality, flags)
+            if self._commanded.is_reached(elements[0]):
+                return True
+        return False
+
+
 class Returns:
     """The recent commands of all clients of a server. Times are monotonic."""
 
     def __init__(self) -> None:
+        self.look: SnapshotGetter | None = None  # the live values
         self._commands: Final[dict[tuple[int, int], deque[Commanded]]] = {}  # newest first
         self._open = 0
         self._until_ns = 0  # the latest end of the others
@@ -47,6 +88,9 @@ class Returns:
         )
         commands.appendleft(commanded := Commanded(state, now_ns))
         self._open += 1
+        if served.has_native and not served.is_command_only and self.look is not None:
+            snapshot = self.look(served.layout)
+            snapshot.watchers += (_CauseRecorder(served, commanded, snapshot),)
         return commanded
 
     def confirm(self, served: ServedObject, commanded: Commanded) -> None:

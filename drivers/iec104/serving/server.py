@@ -203,7 +203,7 @@ class Iec104Server:
 
     def bind(self, look: SnapshotGetter) -> None:
         """Set the function that returns the current values."""
-        self.state.look = look
+        self.state.look = self.state.returns.look = look
 
     def read_devices_with(self, devices: DeviceReader) -> None:
         """Set the reader of devices whose values are overdue. Implements `ReadsDevices`."""

@@ -20,8 +20,8 @@ from gateway.disk.record import Position
 from gateway.disk.state_file import StateFile, as_json
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, changed_addresses
 from gateway.pipeline.delivery.served.stored_tables import (
+    ClientAddress,
     Period,
-    QueueOwner,
     Reference,
     StoredTables,
     pack,
@@ -56,7 +56,7 @@ class ServedAddresses:
         self.doubt_warnings: tuple[str, ...] = ()
         self._doubts: Mapping[tuple[str, str], Doubt] = {}  # by link name and the point that commands name
         self.redefined: Collection[str] = ()  # servers that must restart, to return their events in memory
-        self.new_points: Mapping[str, Mapping[str, dict[str, str]]] = {}  # as in `EventRoutes`, by link name
+        self.routes: Mapping[str, EventRoutes] = {}  # from the previous table, by link name
         self.read_error = ""
         self._file: Final = StateFile(
             file,
@@ -96,7 +96,7 @@ class ServedAddresses:
     def prepare(self, compiled: CompiledSite, *, is_rollback: bool = False) -> None:
         """Replace the servers of `compiled` that have moves which are not accepted. Safe in a thread."""
         stored, site, version = self.stored, compiled.site, served_version(compiled.site)
-        self.redefined, self.new_points = (), {}
+        self.redefined, self.routes = (), {}
         if version == stored.site_version and len(stored.references) == 1:
             data = stored.tables.get(stored.references[0].table, b"")
             self._prepared = _Prepared(version, site, stored.references, data, {}, {})
@@ -111,11 +111,10 @@ class ServedAddresses:
         for before in stored.earlier(item for item in stored.references[-1:] if item.table != digest):
             is_promoting = _is_promoting(before.table, table)
             after = EarlierTable(table)
-            routes = {name: EventRoutes(before, name, after, name) for name in table.servers}
+            self.routes = {name: EventRoutes(before, name, after, name) for name in table.servers}
             self.redefined = [
                 name for name in before.table.servers if changed_addresses(before.table, table, name)
             ]
-            self.new_points = {name: item.new_points for name, item in routes.items()}
         if is_rollback:
             moves = {name: items for name, items in moves.items() if any(move.is_held for move in items)}
         held = {name: tuple([move.row for move in items]) for name, items in moves.items()}
@@ -181,14 +180,13 @@ class ServedAddresses:
                 confirmed=confirmed,
                 periods=tuple(periods),
                 ordered_until=position if prepared.is_promoting else min(position, stored.ordered_until),
-                owners=stored.owners,
+                clients=stored.clients,
             )
         )
 
-    def set_owner(self, stream: str, owner: QueueOwner) -> None:
-        """Store the address for which a stream's events wait."""
-        if self.stored.owners.get(stream) != owner:
-            self._store(msgspec.structs.replace(self.stored, owners=self.stored.owners | {stream: owner}))
+    def set_clients(self, stream: str, clients: dict[str, ClientAddress]) -> None:
+        """Store the network addresses for which a stream's events wait."""
+        self._store(msgspec.structs.replace(self.stored, clients=self.stored.clients | {stream: clients}))
 
     def _store(self, stored: StoredTables) -> None:
         """Write the file. This blocks, because no record may reach the disk before its table does."""

@@ -88,9 +88,14 @@ class EarlierEvents:
         )
         self._routes.clear()
         self._on_change()
-        for server, groups in self._addresses.new_points.items() if self._is_reload else ():
-            for group, points in groups.items():
+        for server, routes in self._addresses.routes.items() if self._is_reload else ():
+            for group, points in routes.new_points.items():
                 self._new_points.setdefault(consumer_name(server, group), {}).update(points)
+        for consumer, feed in self._feeds.items():
+            change = self._addresses.routes.get(consumer.split(" ")[1])
+            added = dict.fromkeys(self._new_points.get(consumer, ()), self._hub.position)
+            feed.reconfigure({} if change is None else change.renamed, added)
+            feed.find_unread = partial(self._unread_points, consumer)
         self._is_reload = True
 
     def send_new_points(self) -> None:
@@ -106,6 +111,18 @@ class EarlierEvents:
             if due := points.keys() - early.keys():
                 for delivery in self._deliveries.for_consumer(consumer):
                     self._hub.resend_points(delivery.stream, due)
+
+    def _unread_points(self, consumer: str) -> dict[str, Position]:
+        """Return a consumer's points that have not been read yet, each with the current position."""
+        layouts = {
+            layout for item in self._deliveries.for_consumer(consumer) for layout in item.stream.columns
+        }
+        return {
+            layout.points[column].name: self._hub.position
+            for layout in filter(self._hub.image.has, layouts)
+            for column in range(len(layout))
+            if reading_of(self._hub.image.snapshot(layout), column).quality & NOT_YET_READ
+        }
 
     def _is_unread(self, tag: str) -> bool:
         device, _, name = tag.partition("/")
@@ -123,11 +140,12 @@ class EarlierEvents:
 
         if isinstance(feed, ServerFeed):
             self._clients = self._clients or ClientAddresses(
-                self._addresses, self._deliveries, self._on_rewind
+                self._addresses, self._deliveries, self._hub, self._on_rewind
             )
             self._clients.attach(consumer, feed)
             self._feeds[consumer] = feed
             feed.configured_at = self._hub.position
+            feed.find_unread = partial(self._unread_points, consumer)
             feed.ordered_until = self._addresses.stored.ordered_until
             if consumer not in self._replayed:
                 create = partial(ReplayedStates, self._hub, self._clock, feed.wake)

@@ -41,6 +41,7 @@ class EventRoutes:
         self.reasons: Final[dict[SourceId, str]] = {}  # for each source whose events cannot be sent
         self.columns: Final[dict[SourceId, int]] = {}  # for each other source, in `layout`
         self.targets: Final[list[EventSource]] = []  # by column
+        self.renamed: Final[dict[str, str]] = {}  # the new names in the journal, by old name
         points: list[Point] = []
         known: dict[tuple[Span, str], tuple[str, ...]] = {}  # the groups that have a source's state
         for key, row, source in _sources(old, old_server):
@@ -53,6 +54,8 @@ class EventRoutes:
             known[row.spans[0], source.kind] = source.groups
             self.columns[key] = len(points)
             self.targets.append(target)
+            if source.point != target.point:
+                self.renamed[source.point] = target.point
             device, _, tag = target.point.partition("/")
             points.append(Point(device=device, tag=tag, type=row.type))
         self.groups: Final = {group for group, _ in self.sources}

@@ -37,11 +37,12 @@ class Period(msgspec.Struct, frozen=True):
     servers: dict[str, str]  # link names, by the key in the names of their streams
 
 
-class QueueOwner(msgspec.Struct, frozen=True):
-    """The network address for which a client group's events wait."""
+class ClientAddress(msgspec.Struct, frozen=True):
+    """What is known of a network address for which a client group's events wait."""
 
-    host: str
-    kept_hours: int = 0  # since another address first received them
+    connected_hours: int = 0
+    kept_hours: int = 0  # since another address replaced it
+    confirmed: dict[str, Position] = {}  # by lane and cursor: how far it has got beyond the cursor
 
 
 class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,7 +56,7 @@ class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
     confirmed: tuple[Reference, ...] = ()  # on probation: the references to which a rollback returns
     periods: tuple[Period, ...] = ()
     ordered_until: Position = (0, 0)  # as in `ServerFeed`
-    owners: dict[str, QueueOwner] = {}  # by stream
+    clients: dict[str, dict[str, ClientAddress]] = {}  # by stream and host
 
     def table(self, digest: str) -> ServedTable:
         """Decode a table. An unknown one is empty."""

@@ -5,9 +5,9 @@ gateway's time that keep the history in order. A control centre would log each a
 The state that a driver finds at its start (`BatchCause.INTEGRITY`) may have the time of an event that an
 earlier run or the partner has sent. It is passed on with the gateway's time, like a state without a time.
 
-After a start or a reload, a response may have told the centre that a point has not been read yet. So no row
-is omitted because of one from before that, by the feed or by a server's deadband. Nor is the row that follows
-events which are dated before an invalid one: a centre that sorts by time would keep the point invalid.
+No row is omitted because of one from before the server's start, or from before a response which told the
+centre that the point had not been read yet. Nor is the row that follows events which are dated before an
+invalid one: a centre that sorts by time would keep the point invalid.
 
 Status events wait in the urgent lane, and go before all measurements. A point's events keep their order,
 because they all use one lane.
@@ -42,8 +42,8 @@ from gateway.pipeline.flow.reporting.batch_rows import (
 _RESPONSES: Final = (BatchCause.INTERROGATION, BatchCause.INTEGRITY)
 _Period: TypeAlias = tuple[int, bool]
 """The epoch of a record, and whether it precedes the last start or reload."""
-_Row: TypeAlias = tuple[_Period, Layout, Value, Quality, int | None]
-"""A value with its quality and native flags."""
+_Row: TypeAlias = tuple[Position, Layout, Value, Quality, int | None]
+"""A value with the position of its record, its quality and its native flags."""
 
 
 class _NoOutbox:
@@ -69,16 +69,19 @@ class _Lane(msgspec.Struct):
     outboxes: Sequence[Outbox] = ()
     ahead: DeliveryEntry | None = None  # taken from its outbox, but not yet by the server
     period: _Period = (0, False)  # of the last entry
+    position: Position = (0, 0)  # of the last entry
     replayed: ReplayedStates | None = None
 
 
 class ServerFeed(DeliveryQueue):
-    """A `DeliveryQueue` that omits restated values. Events of devices, scans and heartbeats all pass."""
+    """A `DeliveryQueue` that omits restated values. Events of devices and heartbeats all pass."""
 
     def __init__(self, on_wake: Callable[[], None]) -> None:
         super().__init__(on_wake)
         self._last: Final[dict[str, _Row]] = {}  # by tag: the last row that was taken
         self._names: Final[dict[Layout, list[str]]] = {}
+        self._unknown_at: Final[dict[str, Position]] = {}  # by tag: when the receiver last lacked its state
+        self._started_at: Position | None = None  # the first `configured_at`
         self._invalid_ns: Final[dict[str, int]] = {}  # by tag: the time of an invalid row that sorts last
         self._hidden: Final[set[str]] = set()  # the tags whose last row is valid, but sorts before that
         self._lost_before: Final[set[str]] = set()  # the tags to which `lost_ns` has been applied
@@ -94,13 +97,27 @@ class ServerFeed(DeliveryQueue):
         self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
         self.overflows = 0  # of the devices whose events it has
         self.on_start: Callable[[str], bool] = lambda _host: False  # see `start_for`
+        self.is_confirmed: Callable[[DeliveryEntry], bool] | None = None  # by the address from `start_for`
+        self.find_unread: Callable[[], Mapping[str, Position]] | None = None  # see `record_response`
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
-        """Replace the outboxes of the two lanes, and forget the rows of the previous configuration."""
-        self._last.clear()
+        """Replace the outboxes of the two lanes."""
         self._names.clear()
+        self._started_at = self._started_at or self.configured_at
         self._first.outboxes, self._second.outboxes = lanes
         super().connect(lanes)
+
+    def reconfigure(self, renamed: Mapping[str, str], unknown_at: Mapping[str, Position]) -> None:
+        """Follow a reload: the new names by old name, and the tags that have got a further address."""
+        self._last.update({new: self._last.pop(old) for old, new in renamed.items() if old in self._last})
+        moved = {new: self._unknown_at[old] for old, new in renamed.items() if old in self._unknown_at}
+        self._unknown_at.update({**moved, **unknown_at})
+
+    def record_response(self) -> None:
+        """Record that the receiver gets current values. Those that a reload has left unread are invalid."""
+        find, self.find_unread = self.find_unread, None
+        if find is not None:
+            self._unknown_at.update(find())
 
     def use_replayed_states(self, create: Callable[[], ReplayedStates]) -> tuple[ReplayedStates, ...]:
         """Give each lane its own `ReplayedStates`, and return them."""
@@ -158,7 +175,11 @@ class ServerFeed(DeliveryQueue):
         return None if self.has_urgent else self._take(self._second)
 
     def _take_stored_of(self, index: int) -> DeliveryEntry | None:
-        return self._shares[index].take() if self._shares else None
+        while self._shares and (entry := self._shares[index].take()) is not None:
+            if self.is_confirmed is None or not self.is_confirmed(entry):
+                return entry
+            entry.delivered()
+        return None
 
     def _take_stored_urgent(self) -> DeliveryEntry | None:
         entry, self._postponed = self._postponed or self._take_stored_of(0), None
@@ -196,17 +217,23 @@ class ServerFeed(DeliveryQueue):
                 return None
         is_earlier = self.configured_at is not None and entry.position <= self.configured_at
         period = entry.position[0], is_earlier
-        self.is_new_period, lane.period = period != lane.period, period
+        self.is_new_period, lane.period, lane.position = period != lane.period, period, entry.position
         if is_earlier and lane.replayed is not None:
             lane.replayed.record(batch)
         if batch.cause is BatchCause.INTEGRITY and is_response:
             entry.batch = batch = _without_times_of_states(batch)
-        if not is_response:
-            self._last.update(self._rows_of(batch, period))
+        if not is_response and not self._is_first_scan(batch):
+            self._last.update(self._rows_of(batch, entry.position))
         elif len(rows := self._new_rows(batch, lane)) < len(batch.values):
             entry.batch = _part(batch, rows)
         self._record_times(entry.batch)
         return entry
+
+    def _is_first_scan(self, batch: Batch) -> bool:
+        """Return whether a batch is a layout's first scan since a reload, which may restate every value."""
+        return (
+            batch.layout not in self._names and batch.kind is BatchKind.SCAN and not batch.layout.is_of_spans
+        )
 
     def _correction(self, lane: _Lane) -> DeliveryEntry | None:
         """Return events for the points that the backlog has left valid, although they have not been read."""
@@ -215,26 +242,37 @@ class ServerFeed(DeliveryQueue):
             return None
         if (batch := replayed.take_correction()) is None:
             return None
-        self._last.update(self._rows_of(batch, lane.period))
+        self._last.update(self._rows_of(batch, lane.position))
         self._record_times(batch)
         return DeliveryEntry(_NoOutbox(), (0, 0), (0, 0), batch, "", is_historical=False)
 
     def _new_rows(self, batch: Batch, lane: _Lane) -> list[int]:
-        """Return the rows of a response or a copy that tell the receiver something, and record them."""
+        """Return the rows of a restating batch that tell the receiver something, and record them."""
         originals = {} if lane.ahead is None else _originals(batch, lane.ahead.batch)
         has_unique_names = not isinstance(batch.layout, AddressedLayout)
         rows = []
         for row, (column, (name, new)) in enumerate(
-            zip(columns_of(batch), self._rows_of(batch, lane.period), strict=True)
+            zip(columns_of(batch), self._rows_of(batch, lane.position), strict=True)
         ):
             if batch.values[row] in originals.get(column, ()):
                 continue
             is_state = has_unique_names and item_at(batch.recurrence, row) is not Recurrence.PAST
             is_closing = name in self._hidden and _time_of(batch, row) >= self._invalid_ns[name]
-            if is_closing or not (is_state and _repeats(new, self._last.get(name))):
-                self._last[name] = new
+            if is_closing or not (is_state and self._is_known(name, new, batch.kind)):
                 rows.append(row)
+            self._last[name] = new
         return rows
+
+    def _is_known(self, name: str, new: _Row, kind: BatchKind) -> bool:
+        """Return whether the receiver has the state in a row."""
+        last = self._last.get(name)
+        if last is None or last[0][0] != new[0][0] or not _repeats(new, last):
+            return False
+        started_at = self._started_at or self.configured_at
+        if any(at is not None and last[0] <= at < new[0] for at in (started_at, self._unknown_at.get(name))):
+            return False
+        is_reloaded = last[1] is not new[1] and started_at is not None and last[0] > started_at
+        return is_reloaded or (last[1] is new[1] and kind is not BatchKind.SCAN)
 
     def _record_times(self, batch: Batch) -> None:
         """Record which points an invalid row ends, if the rows that were taken are sorted by time."""
@@ -265,11 +303,11 @@ class ServerFeed(DeliveryQueue):
                     self._invalid_ns[point.name] = self.lost_ns[point.device]
         return names
 
-    def _rows_of(self, batch: Batch, period: _Period) -> Iterator[tuple[str, _Row]]:
+    def _rows_of(self, batch: Batch, position: Position) -> Iterator[tuple[str, _Row]]:
         layout, count = batch.layout, len(batch.values)
         names = self._names_of(layout)
         values, native = batch.with_last_values().values, expand_column(batch.native, count)
-        rows = zip(repeat(period), repeat(layout), values, batch.quality_column(), native, strict=False)
+        rows = zip(repeat(position), repeat(layout), values, batch.quality_column(), native, strict=False)
         return zip(map(names.__getitem__, columns_of(batch)), rows, strict=False)
 
 
@@ -291,11 +329,10 @@ def _originals(copy: Batch, following: Batch) -> dict[int, list[Value]]:
     return originals
 
 
-def _repeats(new: _Row, last: _Row | None) -> bool:
+def _repeats(new: _Row, last: _Row) -> bool:
     """Return whether a row differs from the last one at most in its time. Copies have no native flags."""
     return (
-        last is not None
-        and new[:3] == last[:3]
+        new[2] == last[2]
         and q.of_value(new[3]) == q.of_value(last[3])
         and new[4] in (None, last[4], last[4] and last[4] % (1 << NATIVE_STATE_BITS))
     )

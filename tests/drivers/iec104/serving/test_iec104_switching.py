@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from drivers.iec104.wire.terms import Cause
+from drivers.iec104.wire.asdu import Asdu
+from drivers.iec104.wire.elements import Quality
+from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.command import Action, Operation, RejectionCause
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from tests.drivers.iec104.bay import (
@@ -105,6 +107,87 @@ def test_a_negative_termination_of_the_station_is_passed_on(tmp_path):
         await bay.terminate(negative=True)
         await bay.move(OFF)
         assert bay.seen() == [CONFIRMED, FAILED, (OFF, 3)]
+
+    play(tmp_path, story)
+
+
+def test_a_negative_termination_after_the_end_position_is_passed_on(tmp_path):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(OFF)
+        await bay.terminate()
+        assert bay.seen() == [CONFIRMED, (OFF, 11), DONE]
+        await bay.command(ON)
+        await bay.move(ON)
+        await bay.terminate(negative=True)
+        assert bay.seen() == [CONFIRMED, (ON, 11), FAILED]
+        await bay.command(OFF)
+        await bay.move(OFF)
+        await bay.rest(2)
+        assert bay.seen() == [CONFIRMED, (OFF, 11), DONE], "a missing termination fails nothing"
+
+    play(tmp_path, story)
+
+
+def test_a_moving_switch_does_not_hold_back_a_trip(tmp_path):
+    async def story(bay):
+        await bay.command(OFF, ISOLATOR)
+        bay.site.station.peer.send(Asdu(TypeId.M_DP_NA_1, Cause.SPONTANEOUS, 3, (ISOLATOR,), ((MOVING,),)))
+        await bay.move(OFF)
+        assert bay.seen() == [(OFF, 3)]
+
+    play(tmp_path, story, ("pulse: long", "termination: wait"))
+
+
+def test_a_centre_that_is_away_gets_the_cause_after_the_server_has_restarted(tmp_path):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(MOVING, OFF, ON)
+        bay.site.edit("listen: 10.0.0.1", "listen: 10.0.0.1, t3: 30s")
+        assert await bay.site.gateway._reloader.reload() == ()
+        await bay.rest(1)
+        backup = Master(bay.site, "10.0.0.6")
+        await backup.start()
+        await backup.rest(1)
+        assert bay.seen(master=backup)[-3:] == [(MOVING, 11), (OFF, 11), (ON, 3)]
+
+    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        ("      tap:", "      amps: {at: 9, type: float}\n      tap:"),
+        ("scale: 10}", "scale: 10, deadband: 1}"),
+        ("driver: iec104, host:", "driver: iec104, t3: 30s, host:"),
+    ],
+)
+def test_an_edit_of_the_station_repeats_no_position(tmp_path, edit):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(OFF)
+        bay.seen()
+        bay.site.station.values[1] = position(ISOLATOR, OFF)  # it moves during the reload
+        bay.site.edit(*edit)
+        assert await bay.site.gateway._reloader.reload() == ()
+        await bay.rest(5)
+        assert [(asdu.addresses, asdu.columns[0]) for asdu in bay.master.inbox] == [((ISOLATOR,), (OFF,))]
+
+    play(tmp_path, story)
+
+
+def test_a_position_that_was_invalid_in_a_response_after_an_edit_is_sent_again(tmp_path):
+    async def story(bay):
+        bay.site.edit("scale: 10}", "scale: 10, deadband: 1}")
+        values, bay.site.station.values = bay.site.station.values, []
+        assert await bay.site.gateway._reloader.reload() == ()
+        bay.master.interrogate()
+        await bay.rest(1)
+        assert bay.seen()[-1] == (ON | Quality.IV | Quality.NT, 20)
+        bay.site.station.values = values
+        bay.site.server.state.devices.read_now("rtu")
+        await bay.rest(2)
+        assert bay.seen() == [(ON, 3)]
 
     play(tmp_path, story)
 

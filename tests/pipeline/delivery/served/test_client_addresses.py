@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 from unittest.mock import patch
 
 import pytest
@@ -49,9 +50,52 @@ def test_the_events_that_a_new_address_confirms_wait_for_the_previous_one(tmp_pa
             await change(feeder)
             assert await visit(feeder, CENTRE) == ([1, 0] * 3, [1, 2, 3, 4, 5, 6])
             assert await visit(feeder, CENTRE) == ([], [])
+            assert await visit(feeder, LAPTOP) == ([1, 0], [5, 6])
             assert_settled(gateway)
 
     run(story())
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_first_address_has_no_privilege(tmp_path, kind, restarts):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with AsyncExitStack() as running:
+
+            async def trips_of(host):
+                if restarts:
+                    await running.aclose()
+                    await running.enter_async_context(feeder.running())
+                return (await visit(feeder, host))[0].count(1)
+
+            await running.enter_async_context(feeder.running())
+            await visit(feeder, LAPTOP, 60)
+            await visit(feeder, CENTRE)
+            await change(feeder)
+            assert await trips_of(LAPTOP) == 1
+            await change(feeder)
+            assert await trips_of("10.0.0.10") == 2
+            await change(feeder)
+            assert await trips_of(CENTRE) == 3
+            assert await trips_of(LAPTOP) == 2
+            assert await trips_of(CENTRE) == 0
+
+    run(story())
+
+
+def test_nothing_waits_for_a_visitor_of_a_centre_that_was_connected_a_day_longer(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            await visit(feeder, CENTRE, 40)
+            await change(feeder)
+            assert await visit(feeder, LAPTOP) == ([1, 0], [1, 2])
+            await change(feeder)
+            assert await visit(feeder, CENTRE) == ([1, 0] * 2, [1, 2, 3, 4])
+            assert_settled(gateway)
+
+    with patch.object(client_addresses, "_HOUR_S", 1):
+        run(story())
 
 
 def test_unconfirmed_events_of_a_new_address_keep_their_order(tmp_path, kind):
@@ -65,6 +109,7 @@ def test_unconfirmed_events_of_a_new_address_keep_their_order(tmp_path, kind):
             laptop.cut()
             assert 0 < len(laptop.events_at(FIRST)) < 60
             assert await visit(feeder, CENTRE, 10) == ([], feeder.events[FIRST])
+            await visit(feeder, LAPTOP, 10)
             assert_settled(gateway)
 
     run(story())

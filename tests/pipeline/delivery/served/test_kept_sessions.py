@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from drivers.dnp3.wire.events import Received
@@ -58,6 +60,26 @@ def test_an_edit_during_a_backlog_keeps_the_session_and_every_event(tmp_path, ki
             await centre.rest(2)
             answers = {at: value for at, value, is_event in centre.log() if not is_event}
             assert (answers[9], answers[TRIP], answers[FIRST]) == (42, 1, 100)
+
+    run(story())
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+@pytest.mark.parametrize("name", ["trip", "alarm"])
+def test_an_edit_of_a_device_repeats_no_state(tmp_path, kind, is_away, name):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running():
+            centre = await feeder.connect()
+            if is_away:
+                await centre.leave()
+            await feeder.toggle()
+            extra = f'extra: {{at: "hr:60", type: uint16}}, {name}: {{at: "co:51"'
+            await apply(feeder, ('trip: {at: "co:51"', extra), ("bay/trip:", f"bay/{name}:"))
+            await asyncio.sleep(2)
+            centre = await feeder.connect() if is_away else centre
+            await centre.rest(5)
+            assert centre.events_at(TRIP) == [1]
 
     run(story())
 
