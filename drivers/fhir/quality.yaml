@@ -113,7 +113,7 @@ maps: # translation_maps/documents
   allergies of a retired number:
     status: exempt
     risk: wrong
-    when: "Without `complete_lists`, an allergen that two merged records have is active twice. If their numbers in `IAM-7` differ, a deletion ends only one. A weight without a time that ADT repeats with the surviving number is stored twice too."
+    when: "Without `complete_lists`, an allergen that two merged records have is active twice until ADT repeats it with the surviving number and all details of the retired entry. If their numbers in `IAM-7` differ, a deletion ends only one. A deletion that overtakes the merge must have the allergen, and the same `IAM-7` as the entry. A weight without a time that ADT repeats with the surviving number is stored twice too."
     remedy: "Have the sender delete the other entry, or end it on the server."
     why: "a list covers one patient number, and a deletion may only remove a duplicate"
   an older list that arrives after an empty first list: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
@@ -121,8 +121,16 @@ maps: # translation_maps/documents
     status: todo
     kind: defect
     risk: wrong
-    when: "The draft of an addendum without its own number stays current if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments. An entry whose local code gets another text is stored again."
-    remedy: "Have the sender number addenda in `TXA-12`, send a file in one field, and number entries."
+    when: "The draft of an addendum without its own number stays current if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments."
+    remedy: "Have the sender number addenda in `TXA-12`, and send a file in one field."
+  an entry whose local code gets another text:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "An entry without a number is stored again if its code has no URI and its text changes in more than case, spacing or a plural \"s\". An `IAM` deletion with such a text leaves the allergy active."
+    remedy: "Add the code system to `documents.systems`, or have the sender number entries, as in `IAM-7`."
+    why: "the code may be a placeholder such as OTHER, and an allergy is never ended by a guess"
+  a feed that is sent again after 0.6.0 or earlier has applied its A42, A45 or A50: {status: todo, kind: defect, why: "the ADT messages from before that event are dead-lettered, because the visit has no list of events that shows them to be repeated"}
   late messages about some resources of an appointment: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   searching appointments on the gateway's server by actor, practitioner or location: {status: todo, kind: not-planned, why: "they are found by patient, date, status and type"}
   "reused codes and numbers, statements about one category, and events about resources of an appointment": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}

@@ -39,10 +39,12 @@ from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import with_stored_times
 from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import (
+    ALLERGY,
     CLINICAL_STATUSES,
     INACTIVE,
     LIST,
     LISTED,
+    MENTION,
     MERGED,
     status_codes,
     update_entry,
@@ -55,6 +57,7 @@ _CONTENT: Final = f"{_PREFIX}content"
 _NUMBER: Final = f"{_PREFIX}number"
 _ADDENDUM: Final = "urn:edge-gateway:addendum"
 _CLINICAL, _VERIFICATION = "clinicalStatus", "verificationStatus"
+_NO_DETAILS: Final = frozenset({"id", "meta", "text", "identifier", "patient", "code", _CLINICAL})
 _OF_ONE_VISIT: Final = frozenset({"Condition", "Procedure"})  # senders number these within a visit
 
 
@@ -112,20 +115,34 @@ async def identify_chart_entries(entries: list[BundleEntry], server: ServerState
 
 
 def _merged_duplicates(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
-    """Yield the allergies of merged records that an ended allergy also stands for, each with its change.
+    """Yield the allergies of merged records that an allergy also stands for, each with its change."""
+    resource = item.entry["resource"]
+    is_stated = _has_ended(resource) or "action" not in update_instructions(item.entry)
+    for stored in item.candidates if is_stated and not item.is_retired else ():
+        if change := end_of_duplicate(resource, event_time(item.entry), stored):
+            yield stored, change
 
-    These are the ones that the sender cannot tell apart. One with another number may be the one it keeps.
+
+def end_of_duplicate(resource: Resource, time: EventTime | None, stored: Resource) -> Resource:
+    """Return the status that a survivor's allergy gives to one of a merged record, or else nothing.
+
+    The sender must be unable to tell them apart: one with another number may be the one it keeps. An active
+    allergy replaces the other only if it comes with ADT and has all its details.
     """
-    resource, time = item.entry["resource"], event_time(item.entry)
-    if resource["resourceType"] != "AllergyIntolerance" or item.is_retired or not _has_ended(resource):
-        return
-    for stored in item.candidates:
-        is_same = _keys(resource) == _keys(stored) and _is_about_same(resource, stored)
-        times = filter(None, (part_time(stored, part) for part in (MERGED, _CLINICAL, _VERIFICATION, LISTED)))
-        is_later = time is not None and all(other.is_before(time) for other in times)
-        if is_same and is_later and not _is_in_same_list(resource, stored) and not _is_erroneous(stored):
-            name = _VERIFICATION if _is_erroneous(resource) else _CLINICAL
-            yield stored, {name: resource[name]}
+    if resource["resourceType"] != ALLERGY or time is None or _is_in_same_list(resource, stored):
+        return {}
+    is_same = _keys(resource) == _keys(stored) and _is_about_same(resource, stored)
+    times = filter(None, (part_time(stored, part) for part in (MERGED, _CLINICAL, _VERIFICATION, LISTED)))
+    if not is_same or _is_erroneous(stored) or not all(other.is_before(time) for other in times):
+        return {}
+    if _has_ended(resource):
+        name = _VERIFICATION if _is_erroneous(resource) else _CLINICAL
+        return {name: resource[name]}
+    is_whole = all(resource.get(name) == stored[name] for name in stored.keys() - _NO_DETAILS)
+    is_active = status_codes(resource, _CLINICAL) == {"active"} and not identifier_value(resource, MENTION)
+    if is_whole and is_active and status_codes(stored, _CLINICAL) <= {"active", INACTIVE}:
+        return {_CLINICAL: {"coding": [{"system": CLINICAL_STATUSES[ALLERGY], "code": INACTIVE}]}}
+    return {}
 
 
 def _repeated_diagnoses(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
@@ -185,10 +202,15 @@ def _is_signed(document: Resource) -> bool:
     return has_content and (document.get("status"), document.get("docStatus")) == ("current", "final")
 
 
+def with_status(stored: Resource, change: Resource, time: str) -> Resource:
+    """Return a stored resource with the status that an event at this time gives it."""
+    instructions = {"time": [time], "delete": [_CLINICAL] * _is_erroneous(change)}
+    return with_stored_times(stored, merge_resource(stored, change, instructions, now_s=0))
+
+
 def _changed(stored: Resource, change: Resource, cause: BundleEntry) -> BundleEntry | None:
     """Return the entry that gives a stored resource another status, or None if that changes nothing."""
-    instructions = {"time": update_instructions(cause)["time"], "delete": [_CLINICAL] * _is_erroneous(change)}
-    resource = with_stored_times(stored, merge_resource(stored, change, instructions, now_s=0))
+    resource = with_status(stored, change, update_instructions(cause)["time"][0])
     return None if resource == stored else update_entry(stored, resource)
 
 
@@ -329,10 +351,14 @@ def is_code_reused(resource: Resource, stored: Resource) -> bool:
     if len(systems) == 2:
         return bool(systems[0] != systems[1])
     ours, theirs = (
-        {" ".join(text.casefold().split()) for text in (coding.get("display"), concept.get("text")) if text}
+        {_singular(text) for text in (coding.get("display"), concept.get("text")) if text}
         for concept, coding in zip(concepts, codings, strict=True)
     )
     return not (ours <= theirs or theirs <= ours)
+
+
+def _singular(text: str) -> str:
+    return " ".join(word.removesuffix("s") if len(word) > 3 else word for word in text.casefold().split())
 
 
 def _is_in_same_list(resource: Resource, stored: Resource) -> bool:

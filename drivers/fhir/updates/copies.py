@@ -15,12 +15,13 @@ from drivers.fhir.patient_types import PATIENT_TYPES, filed_under, visit_referen
 from drivers.fhir.results.identity import UNIQUE, WITHDRAWN, identifier_value, objects, path_of
 from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.chart_matching import is_same_entry
+from drivers.fhir.updates.chart_matching import end_of_duplicate, is_same_entry, with_status
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses, withdrawn_diagnosis
 from drivers.fhir.updates.event_times import EventTime, times_of
 from drivers.fhir.updates.merging import with_newer_parts
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import RequestDeniedError, ServerState, UpdateRejectedError
+from drivers.fhir.updates.sets import ALLERGY, MENTION, format_time
 from drivers.fhir.updates.visit_copies import joined_visit, original_visit, retired_visit
 from drivers.fhir.updates.visit_lookup import VISIT, is_retired, part_time
 
@@ -79,9 +80,19 @@ class _Records:
                         else {**content, "status": WITHDRAWN}
                     )
                     self._replace(copy, ended, original, with_newer_parts(original, content))
+        await self._end_allergies()
         for address, resource in self._pending.written(*PATIENT_TYPES) if self._originals else ():
             self._pending.put(address, resource, with_references(resource, self._originals))
         return self._types
+
+    async def _end_allergies(self) -> None:
+        """End the allergies that the survivor's would have ended if they had arrived after the merge."""
+        for own in await self._own(ALLERGY):
+            time = part_time(own, "clinicalStatus") or part_time(own, "verificationStatus")
+            if time and self._time and self._time.is_before(time) and not identifier_value(own, MENTION):
+                for moved in self._moved(ALLERGY):
+                    if change := end_of_duplicate(own, time, moved):
+                        self._put(moved, with_status(moved, change, format_time(time)))
 
     def _is_copy(self, copy: Resource, entry: Resource) -> bool:
         visits, time = visit_references(copy), times_of(copy).latest()

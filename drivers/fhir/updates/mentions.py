@@ -30,12 +30,12 @@ from drivers.fhir.updates.sets import (
     INSURANCE,
     LIST,
     LISTED,
+    MENTION,
     format_time,
     status_codes,
 )
 from drivers.fhir.updates.visit_lookup import part_time
 
-_MENTION: Final = "urn:edge-gateway:mention"  # its value stands for the patient's number, as in `LIST`
 _INACTIVE: Final = {"coding": [{"system": CLINICAL_STATUSES[ALLERGY], "code": INACTIVE}]}
 
 
@@ -50,7 +50,7 @@ async def end_mentions(state: PendingState) -> None:
         for owner in {
             value.partition(".")[2] for system, value in identifier_tokens(ended) if system == LIST
         }:
-            for copy in await state.server.matching(type_, token_query("identifier", _MENTION, owner)):
+            for copy in await state.server.matching(type_, token_query("identifier", MENTION, owner)):
                 stated = part_time(copy, part)
                 is_older = stated is not None and stated.is_before(time)
                 is_open = not _has_ended(copy) and not state.is_written(path_of(copy))
@@ -67,7 +67,7 @@ async def _has_same_patient(entry: Resource, copy: Resource, state: PendingState
 
 
 def _is_mention(entry: Resource) -> bool:
-    return bool(identifier_value(entry, _MENTION)) and part_time(entry, LISTED) is None
+    return bool(identifier_value(entry, MENTION)) and part_time(entry, LISTED) is None
 
 
 def _has_ended(entry: Resource) -> bool:

@@ -161,6 +161,8 @@ class _Merge:
         """Return the merged resource, with the times of its parts."""
         resource = assemble_resource(self._elements)
         if _is_replaced_patient(resource):
+            if "active" not in resource:  # a registration has deleted it: the time of the merge stays
+                self._changed.discard("active")
             resource["active"] = False
         if (
             _is_generated(resource.get("text"))

@@ -9,6 +9,7 @@ from drivers.fhir.definitions.resource import Resource, objects_in
 from drivers.fhir.results.identity import identifier_tokens, path_of, targets
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_instructions
+from drivers.fhir.updates.patient_details import agrees, contradicts
 from drivers.fhir.updates.patient_links import SEE_ALSO
 from drivers.fhir.updates.server_state import ServerState, UpdateRejectedError
 from drivers.fhir.updates.visit_lookup import event_time, find_visits, part_time
@@ -44,7 +45,10 @@ async def require_separate_patients(entries: list[BundleEntry], server: ServerSt
 async def _is_reinstated(
     entry: BundleEntry, record: Resource, entries: list[BundleEntry], server: ServerState
 ) -> bool:
-    """Return whether a registration follows a merge, and names neither a known visit nor the survivor."""
+    """Return whether a registration follows a merge, and names neither the survivor nor a visit.
+
+    A new visit counts only if the message does not describe a third person.
+    """
     links = [link for link in objects_in(record, "link") if link.get("type") == "replaced-by"]
     if not links:
         return False
@@ -52,9 +56,13 @@ async def _is_reinstated(
     if registered and merged and not merged.is_before(registered):
         return False
     lookup, url = ResultLookup(server, entries), str(entry.get("fullUrl"))
-    for visit in entries:
-        if patient_of_visit(visit) == url and await find_visits(visit, url, lookup):
-            return False
     survivors = [await lookup.read(path) for link in links for path in targets(link, "other")]
+    patient, known = entry["resource"], [record, *filter(None, survivors)]
+    is_stranger = any(contradicts(patient, other) for other in known) and not any(
+        agrees(patient, other) for other in known
+    )
+    for visit in entries:
+        if patient_of_visit(visit) == url and (not is_stranger or await find_visits(visit, url, lookup)):
+            return False
     others = set(identifier_tokens(entry["resource"])).difference(identifier_tokens(record))
     return all(others.isdisjoint(identifier_tokens(survivor or {})) for survivor in survivors)

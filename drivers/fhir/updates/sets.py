@@ -54,6 +54,7 @@ CLINICAL_STATUSES: Final = {
     "Condition": "http://terminology.hl7.org/CodeSystem/condition-clinical",
 }
 LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNER stands for a patient number
+MENTION: Final = "urn:edge-gateway:mention"  # its value stands for the patient's number, as in `LIST`
 MERGED: Final = "merged"  # in `meta.source`: the time of the merge that gave an entry to its patient
 LISTED: Final = "set"  # in `meta.source`: the time of the last transaction that replaced the member's set
 

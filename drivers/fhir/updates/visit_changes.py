@@ -188,7 +188,9 @@ class _VisitChange:
             address = self._update(source, base, entry)
         else:
             address = await self._replace(source, target, entry)
-            self._write(source, retired_visit(_merge(source, {"status": WITHDRAWN}, self._time), address))
+            events = {name: source[name] for name in source.keys() & {"_status"}}
+            ended = _merge(source, {"status": WITHDRAWN, **events}, self._time)
+            self._write(source, retired_visit(ended, address))
         if is_moved or address != path_of(source):
             self._data.add(source, address, is_moved=is_moved)
 

@@ -119,8 +119,18 @@ def with_added(events: list[VisitEvent], event: VisitEvent) -> list[VisitEvent]:
     return [
         known
         for at, known in enumerate(events)
-        if not (known.kind in {"update", "note"} and at and states[at - 1 : at + 2] == [states[at]] * 3)
+        if not (
+            known.kind in {"update", "note", "person"} and at and states[at - 1 : at + 2] == [states[at]] * 3
+        )
     ]
+
+
+def has_event(visit: Resource, sent: Resource, instructions: Instructions) -> bool:
+    """Return whether a visit has had a message before, perhaps with another MSH-7 and control ID."""
+    events, event = stored_events(visit), _event(sent, instructions)
+    return with_added(events, event) == events or any(
+        known.recorded and replace(known, sent=event.sent, message=event.message) == event for known in events
+    )
 
 
 def stored_events(visit: Resource) -> list[VisitEvent]:
@@ -241,6 +251,8 @@ def _stays(events: Sequence[VisitEvent]) -> Iterator[tuple[Bed, str, str]]:
         if event.bed is None and not has_returned:
             continue
         time = event.start or (date_time(event.occurred) if bed is not None or not is_admission else "")
+        if is_admission and is_before(time, start):
+            time = date_time(event.occurred)
         priors = [event.prior] if event.prior and bed_name(event.prior) not in names else []
         names += map(bed_name, priors)
         if bed is not None and bed_name(bed) == bed_name(event.bed) and not (has_returned or priors):

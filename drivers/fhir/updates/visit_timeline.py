@@ -21,7 +21,7 @@ from drivers.fhir.updates.server_state import UpdateRejectedError
 CANCELLED: Final = frozenset({"cancelled", WITHDRAWN})
 _NOT_STARTED: Final = frozenset({"unknown", "planned"})
 _ADMISSIONS: Final = ("admit", "register")
-_UPDATES: Final = ("update", "note", "correct")
+_UPDATES: Final = ("update", "note", "correct", "person")
 _OTHER_STAY: Final = ("plan", "cancel-plan", "cancel-admission")
 _CANCELS: Final = {"cancel": ("move",), "cancel-discharge": ("discharge",), "cancel-admission": _ADMISSIONS}
 
@@ -102,13 +102,12 @@ class Timeline:
 
     @property
     def start(self) -> str:
-        """The admission time. An admission after a discharge does not change it."""
-        start = self._start
-        for event in self.events:
-            if event.kind == "discharge":
-                break
-            start = event.start or start
-        return start
+        """The earliest time of a registration or admission before the first discharge."""
+        start = ""
+        for event in takewhile(lambda event: event.kind != "discharge", self.events):
+            if event.start and (not start or is_before(event.start, start)):
+                start = event.start
+        return start or self._start
 
     @property
     def end(self) -> str:
@@ -141,9 +140,10 @@ class Timeline:
             self._insert(VisitEvent(event.kind, event.occurred, event.recorded))
         elif event.kind == "move" and event.bed is not None:
             self._move(replace(event, start=None, end=None))
-        if event.start is not None and not (is_stale and self.start):
+        only_fills = is_stale or (event.kind == "person" and self._indexes("move", *_ADMISSIONS))
+        if event.start is not None and not (only_fills and self.start):
             self._correct_start(event.start)
-        is_placed = event.kind in {"move", *_ADMISSIONS} or (is_stale and self._beds())
+        is_placed = event.kind in {"move", *_ADMISSIONS} or (only_fills and self._beds())
         if event.kind == "correct" and (transfer := self._corrected_transfer(event)):
             self.events.remove(transfer)
             time = event.occurred if event.occurred != event.recorded else transfer.occurred
@@ -201,8 +201,17 @@ class Timeline:
         """Insert an admission, unless it repeats a known one."""
         admissions = [self.events[at] for at in self._indexes(*_ADMISSIONS)]
         has_own_start = event.start not in [None, *(known.start for known in admissions)]
+        if admissions and event.end and self.status == "finished" and is_before(event.start, self.end):
+            return  # it restates the stay that has ended, as an update would
+        times = [event.occurred, event.recorded]
         if is_before(event.start, event.occurred) and (has_own_start or self.status == "finished"):
-            event = replace(event, occurred=event.start or "")
+            times.insert(0, event.start or "")
+        if (event.kind, self.status) == ("admit", "in-progress") and not self._indexes("admit"):
+            # PV1-44 may be the time of the order, which the registered patient's transfers have followed.
+            times.sort(
+                key=lambda time: not admissions or any(is_before(time, e.occurred) for e in self.events)
+            )
+        event = replace(event, occurred=times[0])
         if self.status != "finished" or is_before(event.occurred, self._last_discharge().occurred):
             if admissions and self.status == "finished":
                 _require_recorded_before(event, self._last_discharge())

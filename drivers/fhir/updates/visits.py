@@ -7,6 +7,7 @@ another visit has that identifier, a new visit gets one of its own.
 from __future__ import annotations
 
 import uuid
+from collections.abc import Sequence
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import visit_references, with_visits
@@ -14,14 +15,21 @@ from drivers.fhir.results.identity import UNIQUE, identifier_value, objects, tar
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import stored_form, with_stored_authorities
 from drivers.fhir.results.orders import MOVED
-from drivers.fhir.updates.instructions import BundleEntry, condition_of, update_instructions
+from drivers.fhir.updates.instructions import (
+    BundleEntry,
+    condition_of,
+    update_instructions,
+    without_instructions,
+)
 from drivers.fhir.updates.server_state import ServerState
+from drivers.fhir.updates.visit_events import has_event
 from drivers.fhir.updates.visit_lookup import (
     MOVED_FROM,
     VISIT,
     accounts_of,
     find_visits,
     holders_of,
+    is_retired,
     single_visit,
     survivor_of,
     unique_of,
@@ -35,7 +43,7 @@ from gateway.core.documents.clinical_identity import DoubtfulMatchError
 async def identify_visits(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:
     """Return the entries with their visits addressed. Raises `DoubtfulMatchError`."""
     lookup = ResultLookup(server, entries)
-    identified, omitted = list[BundleEntry](), set[object]()
+    identified, omitted, delivered = list[BundleEntry](), set[object](), list[BundleEntry]()
     for entry in entries:
         patient = patient_of_visit(entry)
         if not lookup.patient_condition(patient) or "moves" in update_instructions(entry):
@@ -49,11 +57,20 @@ async def identify_visits(entries: list[BundleEntry], server: ServerState) -> li
         visits = [] if is_reference and is_mention else await find_visits(entry, patient, lookup)
         if (is_mention and not visits) or (is_incidental and len(visits) > 1):
             omitted.add(entry.get("fullUrl"))  # the message does not say which visit it is from
-        elif (visit := single_visit(visits)) is not None:
+            continue
+        visit = single_visit(visits) or await _moved_visit(entry["resource"], patient, lookup)
+        if visit is None:
+            identified.append(await as_new_visit(entry, lookup))
+        elif (is_retired(visit) or not visits) and await _is_repeated(entry, visit, entries, server):
+            condition = condition_of(for_stored_visit(entry, visit), VISIT)
+            request = {"method": "POST", "url": VISIT, "ifNoneExist": condition}  # it changes nothing
+            identified.append({**without_instructions(entry), "request": request})
+            delivered += _data_of(entry, entries)
+        elif visits:
             identified.append(await _for_survivor(entry, visit, lookup))
         else:
-            await _reject_if_moved(entry["resource"], patient, lookup)
-            identified.append(await as_new_visit(entry, lookup))
+            raise DoubtfulMatchError(MOVED.format("visit"))
+    identified = [entry for entry in identified if entry not in delivered]
     return [_without_visits(entry, omitted) for entry in identified] if omitted else identified
 
 
@@ -101,19 +118,33 @@ async def _for_survivor(entry: BundleEntry, visit: Resource, lookup: ResultLooku
     return for_stored_visit(entry, survivor)
 
 
-async def _reject_if_moved(resource: Resource, patient: str, lookup: ResultLookup) -> None:
+async def _moved_visit(resource: Resource, patient: str, lookup: ResultLookup) -> Resource | None:
+    """Return the visit that a message means, if that was moved from its patient to another."""
     tokens = [(MOVED_FROM, path) for path in sorted(await lookup.patient_records(patient))]
     await lookup.load(VISIT, tokens)
     moved = lookup.with_identifiers(VISIT, *tokens)
-    numbers, accounts = visit_numbers(resource), accounts_of(resource)
-    if numbers:
-        is_moved = with_number(numbers[0], moved) is not None
-    else:
-        is_moved = unique_of(resource) in map(unique_of, moved) or any(
-            with_account(account, moved) for account in accounts
-        )
-    if is_moved:
-        raise DoubtfulMatchError(MOVED.format("visit"))
+    if numbers := visit_numbers(resource):
+        return with_number(numbers[0], moved)
+    same = [visit for visit in moved if unique_of(visit) == unique_of(resource)]
+    in_account = (visit for account in accounts_of(resource) for visit in with_account(account, moved))
+    return same[0] if same else next(in_account, None)
+
+
+async def _is_repeated(
+    entry: BundleEntry, visit: Resource, entries: Sequence[BundleEntry], server: ServerState
+) -> bool:
+    """Return whether the server has the event of an ADT message, and all its data about the visit."""
+    if not has_event(visit, entry["resource"], update_instructions(entry)):
+        return False
+    for other in _data_of(entry, entries):
+        type_ = other["resource"]["resourceType"]
+        if not ((condition := condition_of(other, type_)) and await server.matching(type_, condition)):
+            return False
+    return True
+
+
+def _data_of(visit: BundleEntry, entries: Sequence[BundleEntry]) -> list[BundleEntry]:
+    return [entry for entry in entries if visit.get("fullUrl") in visit_references(entry.get("resource", {}))]
 
 
 def _without_visits(entry: BundleEntry, urls: set[object]) -> BundleEntry:

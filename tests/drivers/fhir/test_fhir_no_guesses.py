@@ -200,7 +200,6 @@ def test_undoing_a_merge_is_not_reported_as_delivered():
     history = History(registration, unlink, message("A40", "MRG|A^^^HOSP", patient=B, at=3), registration)
     assert "unlink" in history.rejection(unlink)
     assert "undo the merge" in history.rejection(message("A28", at=4))
-    assert "undo the merge" in history.rejection(message("A04", pv1("V1"), at=4))
     for patient in history.resources_of_type("Patient"):
         del patient["link"]
     history.accept(unlink, message("A28", at=4))

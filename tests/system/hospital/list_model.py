@@ -137,10 +137,12 @@ def expected_chart(events: Sequence[Listing | Merge], *, is_complete: bool) -> l
                     merged |= dict.fromkeys(merged.keys() & event.codes, "inactive")
         if event.form == "list" and is_complete:
             statuses |= {code: "inactive" for code, status in statuses.items() if status == "active"}
-        # Under the surviving number, a list also ends the sender's allergies of the merged records.
+        # Under the surviving number, a list also ends the sender's allergies of the merged records:
+        # all of them if it is complete, and otherwise those that it repeats.
         retired = [number for number in owners if number != patient and owners[number] == event.patient]
-        for number in retired if event.form == "list" and is_complete and not event.visit else ():
-            codes = lists.get((ALLERGY, event.sender, number, ""), {}).keys()
+        for number in retired if event.form in {"list", "unreadable"} and not event.visit else ():
+            codes = set(lists.get((ALLERGY, event.sender, number, ""), {}))
+            codes &= set(CODES if event.form == "list" and is_complete else event.codes)
             copies = {(sender, code) for sender, own, code in mentions - listed if own == number}
             for sender, code in copies | {(event.sender, code) for code in codes}:
                 lists[ALLERGY, sender, number, ""] |= {code: "inactive"} if code in codes else {}

@@ -12,13 +12,14 @@ from tests.system.hospital.events import segment, timestamp
 from tests.system.hospital.server import Resource
 
 CANCELS: Final = {"A11": "A01", "A12": "A02", "A13": "A03"}
-STATUSES: Final = {"A01": "in-progress", "A03": "finished", "A21": "onleave", "A22": "in-progress"}
+STATUSES: Final = {**dict.fromkeys(("A01", "A04", "A22"), "in-progress"), "A03": "finished", "A21": "onleave"}
 
 
 class Event(NamedTuple):
     """An ADT message. Times are minutes. For A08, `occurred` is the corrected admission time, if any.
 
-    For Z99, `corrects` is the time at which the transfer was sent.
+    For Z99, `corrects` is the time at which the transfer was sent. `stated` has PV1-44 and PV1-45 of a
+    message that only repeats them, or whose PV1-44 is the time of the admission order.
     """
 
     sent: int
@@ -27,6 +28,7 @@ class Event(NamedTuple):
     bed: str = ""
     corrects: int | None = None
     patient: str = "A"
+    stated: tuple[int, ...] = ()
 
 
 class Sender(NamedTuple):
@@ -53,7 +55,7 @@ def valid_events(messages: Sequence[Event]) -> list[Event]:
         elif message.trigger == "Z99":
             change = {"occurred": message.occurred, "bed": message.bed}
             events = [e._replace(**change) if e.sent == message.corrects else e for e in events]
-        elif message.trigger not in {"A08", "A40"}:
+        elif message.trigger not in {"A08", "A31", "A40"} and message.occurred is not None:
             events.append(message)
         elif message.occurred is not None:
             events[0] = events[0]._replace(occurred=message.occurred)
@@ -64,7 +66,7 @@ def valid_events(messages: Sequence[Event]) -> list[Event]:
 def expected_visit(messages: Sequence[Event]) -> Visit:
     events = valid_events(messages)
     status = [STATUSES[event.trigger] for event in events if event.trigger in STATUSES][-1]
-    moves = [event for event in events if event.trigger in {"A01", "A02", "A03"}]
+    moves = [event for event in events if event.trigger in {"A01", "A02", "A03", "A04"}]
     ends = [*(b.occurred if a.occurred < b.occurred else None for a, b in pairwise(moves)), None]
     beds = [(e.bed, e.occurred, end) for e, end in zip(moves, ends, strict=True) if e.trigger != "A03"]
     return Visit(status, events[0].occurred, moves[-1].occurred if status == "finished" else None, beds)
@@ -73,13 +75,18 @@ def expected_visit(messages: Sequence[Event]) -> Visit:
 def stay(seed: int, steps: int) -> list[Event]:
     """Return the messages about one visit, in the sender's order. Most are sent well after their event."""
     choose, messages = Random(seed), [Event(720, "A01", 700, "W0")]
+    if seed % 3 == 1:  # the admission is ordered before a transfer within the emergency department
+        messages = [Event(660, "A04", 650, "E0"), Event(680, "A02", 675, "E1")]
+        messages += [Event(720, "A01", 700, "W0", stated=(670,))]
     for step in range(1, steps):
         sent, bed, events = 720 + 20 * step, f"W{step}", valid_events(messages)
         visit, last = expected_visit(messages), events[-1]
         now, current = sent - choose.choice([0, 30, 35]), visit.beds[-1][0]
         now = max(now, last.occurred + 4, 704)
-        options = [Event(sent, "A08", None, current)]
+        options = [Event(sent, "A08", None, current, stated=events[-1].stated)]
+        options += [Event(sent, "A31", None, visit.beds[0][0])]  # its PV1 is outdated
         if visit.status == "finished":
+            options += [Event(sent, "A01", None, current, stated=(visit.start, visit.end))]
             options += [Event(sent, "A13", None, current), Event(sent, "A01", now, bed)] * 2
         elif visit.status == "onleave":
             options += [Event(sent, "A22", now, current)] * 2
@@ -90,12 +97,12 @@ def stay(seed: int, steps: int) -> list[Event]:
             options += [Event(sent, "A02", 600 + 3 * step, bed)]
         if last.trigger == "A02":
             options += [Event(sent, "A12", None, visit.beds[-2][0])] * 2
-        if last.trigger == "A01" and len(events) > 1:
+        if last.trigger == "A01" and len(events) > 1 and last.sent > 720:
             options += [Event(sent, "A11", None, current)]
-        if [event.trigger for event in events].count("A01") == 1:
+        if [event.trigger for event in events if event.trigger in {"A01", "A04"}] == ["A01"]:
             options += [Event(sent, "A08", visit.start - 1, current)]
         taken = {event.occurred for event in events} | {m.sent for m in messages if m.trigger == "A08"}
-        for transfer in [event for event in events if event.trigger == "A02"][-1:]:
+        for transfer in [event for event in events if event.trigger == "A02" and event.sent > 720][-1:]:
             options += [Event(sent, "Z99", transfer.occurred, bed, transfer.sent)]
             if transfer.occurred - 1 not in taken:  # a forgotten transfer
                 options += [Event(sent, "A02", transfer.occurred - 1, bed)] * 2
@@ -115,11 +122,12 @@ def with_merge(messages: Sequence[Event], count: int) -> list[Event]:
 
 
 def lines(message: Event, sender: Sender) -> list[str]:
-    sent, trigger, occurred, bed, corrects, patient = message
+    sent, trigger, occurred, bed, corrects, patient, stated = message
     time = timestamp(sent if occurred is None or trigger == "A08" else occurred)
     event = {2: timestamp(sent), 6: time} if sender.has_evn_6 or trigger == "Z99" else {2: time}
-    field = {"A01": 44, "A08": 44, "A03": 45 * sender.has_pv1_45}.get(trigger)
+    field = {"A01": 44, "A04": 44, "A08": 44, "A03": 45 * sender.has_pv1_45}.get(trigger)
     period = {field: timestamp(occurred)} if field and occurred else {}
+    period |= dict(zip((44, 45), map(timestamp, stated), strict=False))
     return [
         f"MSH|^~\\&|HIS|CLINIC|||{timestamp(sent)}||ADT^{trigger}|{trigger}{sent}|P|2.5",
         segment("EVN", event),

@@ -260,6 +260,35 @@ def test_a_deletion_after_a_merge_ends_indistinguishable_allergies(
     assert chart(history) == [f"B X {status}", "B X inactive"]
 
 
+@pytest.mark.parametrize("event", ["A40", "A47"])
+@pytest.mark.parametrize(("at", "status"), [(3, "inactive"), (1, "active")])
+def test_a_deletion_can_overtake_its_merge(event: str, at: int, status: str) -> None:
+    messages = feed("A60", iam("X", "A")), feed("A60", iam("X", "D"), patient=B, at=at)
+    history = History(*messages, feed(event, f"MRG|{A}", patient=B, at=2))
+    assert chart(history) == [f"B X {status}", "B X inactive"]
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2), (0, 2, 1)])
+@pytest.mark.parametrize(("details", "status"), [("", "inactive"), ("MI|Rash", "inactive"), ("SV", "active")])
+def test_an_allergy_that_the_survivor_repeats_in_full_is_active_once(order, details, status) -> None:
+    messages = [
+        feed("A31", f"AL1|1||X|{details}", "AL1|2||Y", declared=()),
+        feed("A40", f"MRG|{A}", patient=B, at=1),
+        feed("A31", "AL1|1||X|MI|Rash", patient=B, at=2, declared=()),
+    ]
+    assert chart(History(*(messages[at] for at in order * 2))) == [
+        "B X active",
+        f"B X {status}",
+        "B Y active",
+    ]
+
+
+@pytest.mark.parametrize(("text", "is_active"), [("Penicillins", False), ("Penicillamine", True)])
+def test_a_deletion_with_a_local_code_may_have_the_plural_of_its_text(text: str, is_active: bool) -> None:
+    history = History(feed("A31", "AL1|1||P^PENICILLIN^L"), feed("A60", iam(f"P^{text}^L", "D"), at=1))
+    assert ("A P active" in chart(history)) == is_active
+
+
 @pytest.mark.parametrize("name", ["hl7-to-fhir", "lists-to-fhir"])
 @pytest.mark.parametrize(("statement", "active"), [("NKA", "N"), ("NKDA", "NX")])
 def test_an_empty_first_list_ends_what_an_older_list_brings_later(name, statement, active) -> None:

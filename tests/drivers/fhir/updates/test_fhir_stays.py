@@ -313,3 +313,38 @@ def test_a_correction_with_the_number_of_a_movement_changes_its_time_and_bed() -
     moves = [movement("A02", number, f"W{number}", number * 10, number * 10) for number in (1, 2)]
     history = sent_twice(move("A01", "W0", 0, f44="202002020800"), *moves, movement("Z99", 1, "W9", 25, 30))
     assert beds(history) == ["W9 active 25-", "W0 completed 00-20", "W2 completed 20-25"]
+
+
+@pytest.mark.parametrize(("occurred", "minute"), [("", 30), ("202002020825", 25), ("202002020810", 30)])
+def test_an_admission_follows_the_transfers_of_an_emergency_visit(occurred: str, minute: int) -> None:
+    ordered = "202002020810"
+    admission = feed("A01", f"EVN||||||{occurred}", pv1("V1", f3="ICU", f44=ordered), at=30)
+    history = sent_twice(move("A04", "ED", 0, f44="202002020800"), move("A02", "CT", 20), admission)
+    for update in (move("A08", "ICU", 35, f44=ordered), move("A31", "ED", 40, f44="202002020801")):
+        history.accept(update)
+        assert beds(history) == [f"ICU active {minute}-", "ED completed 00-20", f"CT completed 20-{minute}"]
+        assert history.resources_of_type("Encounter")[0]["period"]["start"][11:16] == "08:00"
+    history.accept(move("A11", "ICU", 45))
+    assert (history.visits(), beds(history)) == (["in-progress"], ["CT active 20-", "ED completed 00-20"])
+
+
+@pytest.mark.parametrize("bed", ["ED", "ICU"])
+def test_an_admission_that_repeats_the_period_of_a_finished_visit_changes_nothing(bed: str) -> None:
+    history = ended()
+    history.accept(move("A01", bed, 15, f44="202002020800", f45="202002020810"))
+    assert (history.visits(), beds(history)) == (["finished"], ["ED completed 00-10"])
+
+
+@pytest.mark.parametrize(
+    ("event", "patient", "number"), [("A42", "A", "V2"), ("A50", "A", "V3"), ("A45", "B", "V1")]
+)
+def test_a_feed_that_changes_a_visit_can_be_sent_again(event: str, patient: str, number: str) -> None:
+    lines = pv1("V1", f3="W0", f44="202002020801"), dg1("E"), "AL1|1||X", "IN1|1|GOLD|77"
+    history = sent_twice(
+        feed("A01", pv1("V2", f44="202002020800"), dg1("D")),
+        feed("A01", *lines, "OBX|1|NM|WT||70||||||F", at=1),
+        *(move("A08", "W0", minute) for minute in (2, 3, 4)),
+        feed(event, "MRG|A^^^HOSP||||V1", pv1(number), patient=f"{patient}^^^HOSP", at=9),
+    )
+    assert history.rejection(move("A02", "W1", 5)), "a late transfer is not dropped"
+    assert history.rejection(feed("A01", *lines, dg1("F"), at=1)), "nor is a further diagnosis"

@@ -271,3 +271,14 @@ def test_a_death_is_withdrawn_only_under_the_surviving_number() -> None:
     history.accept(adt("A08", B, {29: '""', 30: "N"}, at=4))
     history.accept(adt("A08", A, {30: "N"}, at=5))
     assert details(history) == details(History(*identified()))
+
+
+@pytest.mark.parametrize("event", ["A01", "A04", "A05"])
+@pytest.mark.parametrize("fields", [UNKNOWN, ANN, {}])
+def test_a_new_visit_under_the_retired_number_belongs_to_the_survivor(event: str, fields: Any) -> None:
+    history = History(*identified())
+    stranger = adt(event, A, {5: "ROE^RICHARD", 7: "19551111"}, pv1("V9"), at=3)
+    assert "undo the merge" in history.rejection(stranger)
+    history.accept(adt(event, A, fields, pv1("V9"), at=4))
+    assert (history.types_of("A"), history.types_of("B")) == ([], ["Encounter"])
+    assert (details(history)["name"][0]["family"], details(history, "A")["active"]) == ("SMITH", False)
