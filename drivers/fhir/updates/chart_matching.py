@@ -140,7 +140,8 @@ def end_of_duplicate(resource: Resource, time: EventTime | None, stored: Resourc
         return {name: resource[name]}
     is_whole = all(resource.get(name) == stored[name] for name in stored.keys() - _NO_DETAILS)
     is_active = status_codes(resource, _CLINICAL) == {"active"} and not identifier_value(resource, MENTION)
-    if is_whole and is_active and status_codes(stored, _CLINICAL) <= {"active", INACTIVE}:
+    is_merged = part_time(stored, MERGED) is not None
+    if is_whole and is_active and is_merged and status_codes(stored, _CLINICAL) <= {"active", INACTIVE}:
         return {_CLINICAL: {"coding": [{"system": CLINICAL_STATUSES[ALLERGY], "code": INACTIVE}]}}
     return {}
 

@@ -147,7 +147,10 @@ def test_data_follow_a_moved_visit(lines):
 
 def test_late_messages_do_not_bring_a_moved_visit_back():
     history = History(*stay(), move())
-    for late in stay():
+    admission, *others = stay()
+    history.accept(admission)
+    assert (history.types_of("A"), history.types_of("B")) == ([], ALL_TYPES)
+    for late in (message("A02", pv1("V1", f3="W1")), *others):
         assert "under another patient" in history.rejection(late)
     history.accept(message("A45", f"MRG|{B}||||V1", pv1("V1"), at=2), *stay())
     assert history.types_of("A") == ALL_TYPES
