@@ -53,6 +53,7 @@ class MessageSender:
         self.congestion_window: Final = CongestionWindow()
         self.timer: DeadlineTimer | None = None  # calls `send`; the uplink sets it while it runs
         self.has_sent_death = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
+        self.data_messages = 0  # records published as DDATA
         self.refusal = ""  # why the births cannot be sent
         self._endpoint: Final = connection.endpoint
         self._session: Final = connection.session
@@ -162,6 +163,7 @@ class MessageSender:
             if entry is not None:
                 entry.outbox.sent_bytes += len(topic) + len(payload)
                 self.unconfirmed.append(entry)
+                self.data_messages += 1
         return self._session.state is State.CONNECTED
 
     def _is_due(self, rate_limiter: RateLimiter) -> bool:

@@ -26,6 +26,7 @@ from gateway.kit.mqtt.wire.events import (
     RoundTrip,
     Subscribed,
     TooLarge,
+    Unsubscribed,
 )
 from gateway.kit.mqtt.wire.packets import Subscription, Will
 from gateway.kit.mqtt.wire.reasons import ReasonCode, describe
@@ -42,6 +43,7 @@ from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
+from gateway.uplink.sparkplug.data_probe import DataProbe
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
 from gateway.uplink.sparkplug.hosts import Hosts
@@ -147,6 +149,10 @@ class SparkplugUplink:
         # A request of its own, so that a broker that disconnects on it still grants the others.
         self._host_filters: Final = () if hosts is None else (hosts.filter,)
         optional = deaths + self._host_filters + (() if settings.needs_echo else own_topics)
+        self._probe: Final = (
+            None if storage.echo_history is None else DataProbe(node.address, storage.echo_history, session)
+        )
+        optional += () if self._probe is None else (self._probe.filter,)
         self._subscriptions: Final = Subscriptions(name, session, len(self._filters), optional=optional)
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
         self._held: Final = UnconfirmedDeliveries(settings.hold_ns)
@@ -258,6 +264,9 @@ class SparkplugUplink:
     def report(self) -> UplinkReport:
         """Return the uplink's state and counters."""
         unverified, unreadable = UNVERIFIED if self._echoes is None else self._echoes.remark, ""
+        fault, unverified = (
+            ("", unverified) if self._probe is None else (self._probe.fault, unverified or self._probe.remark)
+        )
         if self.is_connected and self._hosts and not self._subscriptions.is_accepted(self._hosts.filter):
             unreadable = f"no values are kept for absent hosts, as the broker denies {self._hosts.filter}"
         return build_report(
@@ -270,7 +279,7 @@ class SparkplugUplink:
             in_flight_max=self.in_flight_max,
             line=self._sender.congestion_window.bandwidth,
             restrictions="; ".join(
-                filter(None, (self._subscriptions.describe(), self._forbidden.describe()))
+                filter(None, (self._subscriptions.describe(), self._forbidden.describe(), fault))
             ),
             remark="; ".join(filter(None, (unverified, unreadable))),
         )
@@ -369,6 +378,8 @@ class SparkplugUplink:
 
     def _receive_own_topic(self, message: Message) -> bool:
         """Handle an echo or the partner's birth or death. Return False for any other message."""
+        if self._probe is not None and self._probe.receive(message.topic, self._clock.monotonic_ns()):
+            return True
         is_echo = self._echoes is not None and self._echoes.receive(message.topic, message.payload)
         if self._pair is None or message.topic not in {self._pair.birth_topic, self._pair.death_topic}:
             return is_echo
@@ -384,6 +395,8 @@ class SparkplugUplink:
             if self._echoes is not None:
                 has_reason_codes = self.session.version is Version.V5 and event.server.maximum_qos > 0
                 self._echoes.on_connected(self._broker(), has_reason_codes=has_reason_codes)
+            if self._probe is not None:
+                self._probe.on_connected(self._broker())
             subscriptions = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True
             self._subscriptions.on_connected(subscriptions, now_ns)
@@ -403,7 +416,7 @@ class SparkplugUplink:
             self.endpoint.drop(
                 f"message too large: {event.size_bytes} bytes, the broker's limit is {event.limit_bytes}"
             )
-        else:
+        elif not isinstance(event, Unsubscribed):
             self._monitor.on_closed(event)
 
     def _check_subscribed(self) -> None:
@@ -518,6 +531,8 @@ class SparkplugUplink:
 
     def _check_online(self, now_ns: int) -> None:
         self._forbidden.check(now_ns)
+        if self._probe is not None and self._echoes is not None and not self._echoes.remark:
+            self._probe.each_second(self._subscriptions, self._sender.data_messages, now_ns)
         if self._hosts is not None:
             self._hosts.each_second()
         if not self.node.is_host_doubtful:

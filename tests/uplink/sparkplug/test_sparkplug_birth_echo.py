@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import count
 
 import pytest
 
@@ -98,5 +99,31 @@ def test_values_of_a_device_whose_birth_is_dropped_are_stored(tmp_path):
             broker.forbidden = ()
             await asyncio.sleep(120)
             assert has_received(broker, PUMP_DATA, "value")
+
+    run(main())
+
+
+def test_forbidden_data_is_a_note_at_first_and_a_fault_once_it_has_passed(tmp_path):
+    async def main():
+        broker, numbers = DroppingBroker("spBv1.0/g/DDATA/"), count(1)
+        async with checking_node(tmp_path, broker) as (uplink, outbox, store):
+
+            async def state_after(minutes):
+                for _ in range(2 * minutes):
+                    outbox.put(next(numbers))
+                    await asyncio.sleep(30)
+                return assess(uplink.report(), 0, store)
+
+            note = "the broker may drop data silently: let this client read spBv1.0/g/DDATA/n/+"
+            assert await state_after(3) == (ComponentState.OK, note)
+            broker.forbidden = ()
+            assert await state_after(12) == (ComponentState.OK, "")
+            await asyncio.sleep(900)  # a quiet plant is no fault
+            assert await state_after(0) == (ComponentState.OK, "")
+            broker.forbidden = ("spBv1.0/g/DDATA/",)
+            state, reason = await state_after(12)
+            assert state is ComponentState.DEGRADED
+            assert "values may be lost: the echo used to arrive" in reason
+            assert len(broker.connects) == 1
 
     run(main())

@@ -239,12 +239,22 @@ class DroppingBroker(Broker):
 
     def __init__(self, *forbidden, delay_s=0.0):
         super().__init__()
-        self.forbidden, self.delay_s = forbidden, delay_s
+        self.forbidden, self.delay_s, self._filters = forbidden, delay_s, set()
+
+    def packet(self, wire, first, body):
+        requests = len(self.subscribes)
+        super().packet(wire, first, body)
+        self._filters.update(*self.subscribes[requests:])
+        if first >> 4 == 1:
+            self._filters.clear()
+        elif first >> 4 == 10:  # UNSUBSCRIBE of one filter, in MQTT 3.1.1
+            self._filters.remove(body[4:].decode())
+            wire.respond(b"\xb0\2" + body[:2])
 
     def accepts(self, wire, topic, payload):
         if topic.startswith(self.forbidden):
             return False
-        if any(topic.startswith(name.removesuffix("+")) for name in self.subscribes[-1]):
+        if any(topic.startswith(name.removesuffix("+")) for name in self._filters):
             body = len(topic).to_bytes(2) + topic.encode() + payload
             size = [len(body)] if len(body) < 128 else [len(body) & 127 | 128, len(body) >> 7]
             wire.respond(bytes([0x30, *size]) + body, self.delay_s)
