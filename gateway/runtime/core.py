@@ -323,6 +323,7 @@ class Core:
 
         `connect(compiled)` returns the subscriptions of the services.
         """
+        self.hub.derived.end_pending_instants()
         # inner spans must reach their outer spans before the step ends those
         self._calculated.spans.follow_clock()
         site, layouts = compiled.site, compiled.layouts

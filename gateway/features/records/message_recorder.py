@@ -66,7 +66,7 @@ class MessageRecorder:
         self._ports: Final = ports
         self._file: Final[TriggerFile] = ports.triggers
         self._state: Final = self._initial_state(saved)
-        self._values: Final = MessageValues(plan, ports.reader.current, saved.known if saved else {})
+        self._values: Final = MessageValues(plan, ports.reader.settled, saved.known if saved else {})
         self._polled: Final = [column for column in self._values.reads if column.layout not in plan.pushed]
         self._key: Final = f"waiting {plan.spec.name}"  # of the last saved record that the journal has
         self._waiting: Final = deque(map(self._restore, self._unstored(saved.waiting if saved else [])))
@@ -198,7 +198,7 @@ class MessageRecorder:
         if not any(read.layout is message.layout and read.number in message.fields for read in trigger.reads):
             return None
         if not message.is_past:
-            return self._ports.reader.current(trigger.column)
+            return self._ports.reader.settled(trigger.column)
         sample = self._values.of_message(trigger, message)
         if sample is None:
             self.progress.miss(f"{self.plan.spec.trigger} cannot be calculated for a message that came late")

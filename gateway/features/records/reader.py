@@ -78,6 +78,11 @@ class Reader:
         reading = reading_of(self._hub.image.snapshot(column.layout), column.number)
         return Sample(reading.value, reading.quality)
 
+    def settled(self, column: Column) -> Sample:
+        """Like `current`, but first calculate a tag that waits for further events. Not for watchers."""
+        self._hub.derived.end_pending_instants(column.point.name)
+        return self.current(column)
+
     async def read(
         self,
         sources: Sequence[Source],
@@ -181,6 +186,6 @@ class Reader:
         return ReadResult(tuple(samples), ", ".join([*texts[:_NAMED_MAX], *more]))
 
     def _sample(self, read: FreshRead, source: Source) -> Sample:
-        """Return a device tag's new value. The hub has already recalculated a calculated tag."""
+        """Return a device tag's new value, or what the hub has calculated from such values."""
         is_read_itself = source.column in source.reads
-        return read.samples[source.column] if is_read_itself else self.current(source.column)
+        return read.samples[source.column] if is_read_itself else self.settled(source.column)

@@ -187,6 +187,7 @@ class Hub:
     def configure(self, plan: HubPlan, previous: EarlierState | None = None) -> None:
         """Apply a configuration. Sequence numbers continue, and whatever is unchanged keeps its state."""
         previous = previous or EarlierState()
+        self.derived.end_pending_instants()
         self._intermediates.configure(plan.intermediate_ns)
         self._convert(plan.expressions)
         self.supplied = plan.supplied

@@ -20,8 +20,9 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_arithmetic, is_time_a_factor
 from gateway.pipeline.flow.reporting.batch_rows import picker
 
-if TYPE_CHECKING:  # the first two are loaded only when they are used
+if TYPE_CHECKING:  # detectors and tallies are loaded only when they are used
     from gateway.pipeline.flow.calculated.detectors import DetectorRunner
+    from gateway.pipeline.flow.calculated.joint_events import JointEvents
     from gateway.pipeline.flow.calculated.tallies import TalliedExpression
     from gateway.pipeline.flow.calculated.triggers import JointTags
 
@@ -42,10 +43,10 @@ class CalculatedTag:
 
     __slots__ = (
         "_is_arithmetic", "_is_rate", "_last_count", "_scanned_ns", "adds_each_value", "block", "detector",
-        "edges", "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input", "has_own_scan",
-        "has_scanned_dt", "index", "is_discrete", "is_only_scanned", "is_outdated", "is_simple",
-        "is_stateless", "is_unsettled", "joint", "memory", "order", "pick", "point", "saved", "slots",
-        "tallied", "unseen",
+        "edges", "events", "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input",
+        "has_own_scan", "has_scan", "has_scanned_dt", "held", "index", "is_discrete", "is_only_scanned",
+        "is_outdated", "is_simple", "is_stateless", "is_unsettled", "joint", "lacks_events", "memory",
+        "order", "pick", "point", "saved", "slots", "tallied", "unseen",
     )  # fmt: skip
 
     def __init__(
@@ -61,7 +62,12 @@ class CalculatedTag:
             slots.users[slot].append(self)
         self.joint: JointTags | None = None  # set if it has inputs in several polled layouts
         self.is_only_scanned = False  # nothing but the scans of `joint` triggers it
+        self.events: JointEvents | None = None  # set if it has inputs in several other layouts
+        # with its own scan class: the values and qualities of its inputs before the instant of `events`
+        self.held: tuple[tuple[Value, ...], tuple[Quality, ...]] = (), ()
+        self.lacks_events = False  # a crash would lose those of the pending instant
         with_class = [isinstance(source, str) for source in point.sources]
+        self.has_scan: Final = any(with_class)
         self.has_own_scan = all(with_class)  # only scan classes trigger it
         # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_stateless = not (any(with_class) or point.is_stateful)
@@ -131,7 +137,7 @@ class CalculatedTag:
             return None
         count = count_of(point, value)
         # A partial count gets no readings, because it may already include the edge that is still open.
-        if self.is_partial or (self.is_unsettled and is_for_restart):
+        if self.is_partial or ((self.is_unsettled or self.lacks_events) and is_for_restart):
             return msgspec.structs.replace(count, is_partial=True)
         if self.adds_each_value:
             return msgspec.structs.replace(count, span_ns=self._counted_ns)
@@ -187,7 +193,7 @@ class CalculatedTag:
         memory = Memory(self.point, self.prev, sample)
         memory.is_partial, self.memory = self.is_partial, memory
         if self.has_missed_input and saved_value(self.point, self.saved) is not None:
-            memory.continue_after_gap()
+            memory.continue_after_gap(is_lost=memory.is_partial and self.adds_each_value)
         return memory
 
     def update(self, sample: Sample, quality: Quality) -> ValueAndQuality:

@@ -7,8 +7,9 @@ is calculated once for each instant in which one of its inputs was read, after t
 
 A tag with inputs in several polled layouts waits for their scans, at most until its shortest period ends.
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
-previous scans, which `JointTags` keeps. Any further reading of a layout that the tag polls ends the wait.
-Only scans wait: events of different layouts are separate instants, even if they have the same time.
+previous scans, which `JointTags` keeps. An event of a layout that the tag polls ends the wait, but an extra
+read joins it. Likewise, a tag with inputs in several layouts with device times waits for their events of
+the same time (`joint_events.py`), at most 100 ms and until any other reading of its inputs.
 
 A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
 A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an
@@ -32,10 +33,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
+from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.instants import NEVER_NS, Instant, event_at, instant_of, split_events
+from gateway.pipeline.flow.calculated.joint_events import PendingInstants
 from gateway.pipeline.flow.calculated.network import Network, report
 from gateway.pipeline.flow.calculated.slots import NEVER_READ
 from gateway.pipeline.flow.calculated.triggers import TOGETHER_SHARE, Dependants, InputLayout, JointTags
@@ -50,10 +53,18 @@ STALE_CHECK_NS: Final = 1_000_000_000  # interval of the check for stale inputs
 class Calculator:
     """Decides when each calculated tag is calculated."""
 
-    def __init__(self, plan: VirtualPlan, *, now_ns: int, grid: ScanGrid | None = None) -> None:
-        """`now_ns` is monotonic. `grid` is the one on which the links scan."""
+    def __init__(
+        self,
+        plan: VirtualPlan,
+        *,
+        now_ns: int,
+        grid: ScanGrid | None = None,
+        has_times: Callable[[Layout], bool] = lambda _: False,
+    ) -> None:
+        """`now_ns` is monotonic. The links scan on `grid`. `has_times` is as for `PendingInstants`."""
         self.plan: Final = plan
         self.network: Final = Network(plan, grid or ScanGrid())
+        self.pending: Final = PendingInstants(self.network, has_times)
         self.on_earlier_deadline: Callable[[], None] = lambda: None
         self._slots: Final = self.network.slots
         self._evaluator: Final = self.network.evaluator
@@ -83,13 +94,12 @@ class Calculator:
 
     def before(self, batch: Batch) -> Iterator[Batch]:
         """Yield the results of the unfinished instants to which a reading does not belong."""
-        if self._waiting and (source := self._inputs.get(batch.layout)) is not None:
-            for joint in source.joints:
-                if joint.is_open and (
-                    batch.monotonic_ns >= joint.scan.end_ns
-                    or source in joint.scan.read
-                    or not (_is_scan(batch) or batch.part is ScanPart.MORE)
-                ):
+        if (self._waiting or self.pending.open) and (source := self._inputs.get(batch.layout)) is not None:
+            if self.pending.open:
+                yield from self.pending.before(source, batch)
+            is_event = batch.part is None and not _is_scan(batch)
+            for joint in source.joints if self._waiting else ():
+                if joint.is_open and (is_event or batch.monotonic_ns >= joint.scan.end_ns):
                     yield from self._finish(joint, batch.monotonic_ns)
 
     def after(self, batch: Batch) -> Iterator[Batch]:
@@ -111,11 +121,15 @@ class Calculator:
             yield from self.network.calculate(source.dependants, instant)
         else:
             source.latest, rows = None, source.rows_of(batch)
+            pending = () if batch.source_time_ns is None else self.pending.add(source, batch)
             self._slots.store(batch, rows)
             if batch.part is not None:
                 yield from self._after_part(source, batch.part, {slot for _, slot in rows}, instant)
             if rows and (batch.part is None or (batch.part is ScanPart.NAMED and source.joints)):
                 yield from self._after_events(source, batch, instant)
+            if pending:
+                yield from self.pending.after(pending)
+                self._expect(min(joint.end_ns for joint in pending))
         source.read_ns, source.is_stale = batch.monotonic_ns, False
         if joints:
             source.is_silent = _is_lost(batch)
@@ -128,7 +142,7 @@ class Calculator:
             affected, instant = Dependants(tags), event_at(instant.received_ns, instant.monotonic_ns)
         elif source.joints and _is_scan(batch):
             affected = Dependants([tag for tag in affected.tags if tag.joint is None], affected.accumulators)
-        if combined is not None and len(affected.tags) * TOGETHER_SHARE >= len(combined.tags):
+        if combined and not self.pending.open and len(affected.tags) * TOGETHER_SHARE >= len(combined.tags):
             combined.calculate()  # only for speed
         return self.network.calculate(affected, instant)
 
@@ -159,17 +173,25 @@ class Calculator:
         if self._is_stopping:
             return
         self._waiting[joint] = None
-        if joint.scan.end_ns < self._deadline_ns:
-            self._deadline_ns = joint.scan.end_ns
+        self._expect(joint.scan.end_ns)
+
+    def _expect(self, end_ns: int) -> None:
+        if end_ns < self._deadline_ns and (self._waiting or self.pending.open):
+            self._deadline_ns = end_ns
             self.on_earlier_deadline()
 
     def _finish(self, joint: JointTags, now_ns: int) -> Iterator[Batch]:
-        self._waiting.pop(joint, None)
-        joint.is_open = False
-        return self.network.calculate(joint.dependants, joint.scan.close(now_ns))
+        yield from self.pending.end_for(joint.dependants.tags)
+        if joint.is_open:
+            self._waiting.pop(joint, None)
+            joint.is_open = False
+            yield from self.network.calculate(joint.dependants, joint.scan.close(now_ns))
 
     def stop_waiting(self, now_ns: int, *, only_overdue: bool = True) -> Iterator[Batch]:
-        """Yield the results of the instants that lack scans."""
+        """Yield the results of the instants that lack scans or events."""
+        yield from self.pending.end(
+            [at for at in self.pending.open if now_ns >= at.end_ns or not only_overdue]
+        )
         for joint in sorted(self._waiting, key=lambda joint: len(joint.scan.layouts)):
             if joint.is_open and (now_ns >= joint.scan.end_ns or not only_overdue):
                 yield from self._finish(joint, now_ns)
@@ -183,7 +205,7 @@ class Calculator:
 
     def deadline_ns(self) -> int:
         """Return the monotonic time at which `stop_waiting` and `due` must next be called."""
-        ends_ns = [joint.scan.end_ns for joint in self._waiting]
+        ends_ns = [joint.scan.end_ns for joint in self._waiting] + [at.end_ns for at in self.pending.open]
         self._deadline_ns = min([self._check_ns, *self._due_ns.values(), *ends_ns])
         return self._deadline_ns
 
@@ -193,8 +215,12 @@ class Calculator:
         for name, due_ns in self._due_ns.items():
             if due_ns <= monotonic_ns:
                 self._due_ns[name] = _next_ns(monotonic_ns, self.plan.every_ns[name])
-                yield from self.network.calculate(self.network.scan_classes[name], scan)
+                tags = self.network.scan_classes[name]
+                yield from self.pending.end_for(tag for tag in tags.tags if not tag.has_own_scan)
+                self.pending.follow(scan)
+                yield from self.network.calculate(tags, scan)
         if monotonic_ns >= self._check_ns:
+            self.pending.follow(scan)
             self._check_ns = monotonic_ns + STALE_CHECK_NS
             yield from self._mark_stale(scan)
             yield from self._give_up_first_readings(event)

@@ -45,6 +45,10 @@ class Evaluator:
         """Calculate tags, which must be in order, for an instant at which an input of each was read."""
         slots = self._slots
         for tag in tags:
+            if tag.events is not None and tag.events.instant is not None:
+                if tag.has_own_scan:
+                    self._scan_held_inputs(tag, instant)
+                continue
             joint = tag.joint
             is_waiting = joint is not None and joint.is_open and instant.cause is not BatchCause.HISTORY
             if is_waiting and tag.is_only_scanned:
@@ -71,6 +75,22 @@ class Evaluator:
             if slots.has_times:
                 is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
                 tag.gateway_time_ns = instant.received_ns if is_ours else 0
+
+    def _scan_held_inputs(self, tag: CalculatedTag, instant: Instant) -> None:
+        """Calculate a tag at its own scan, without the events of a pending instant."""
+        scans = tag.joint.before if tag.joint is not None and tag.joint.is_open else _NOTHING_HIDDEN
+        before = {
+            slot: scans.get(slot, held)
+            for slot, held in zip(tag.slots, zip(*tag.held, strict=True), strict=True)
+        }
+        values, qualities = zip(*map(before.__getitem__, tag.slots), strict=True)
+        self._slots.set_gateway_time(tag.index)
+        result = self._result(tag, values, qualities, instant)
+        if tag.has_alarm and result[1] & BAD:
+            self._alarms.set_result(tag, result, before)
+        else:
+            self._slots.set_result(tag.index, *result)
+        tag.is_outdated, tag.gateway_time_ns = True, instant.received_ns
 
     def requalify(self, tag: CalculatedTag, instant: Instant, *, ended: Quality = STALE) -> None:
         """Follow the quality of inputs that were not read again: `prev + x` must not count a value twice.
@@ -190,10 +210,10 @@ class Evaluator:
             return False
         return any(self._slots.names[slot] in older for slot in inputs_behind(tag.slots, self.stateless))
 
-    def note_unsaved(self, tag: CalculatedTag) -> None:
-        """Record that the state of a tag may have changed."""
+    def note_unsaved(self, tag: CalculatedTag, *, is_urgent: bool = False) -> None:
+        """Record that the state of a tag may have changed. An urgent one is written like an edge."""
         if "prev" in tag.point.names:
-            (self._unsaved_edges if tag.is_discrete else self._unsaved_totals)[tag] = None
+            (self._unsaved_edges if tag.is_discrete or is_urgent else self._unsaved_totals)[tag] = None
 
     def take_unsaved(self, *, only_edges: bool) -> list[Count]:
         """Return the state of the tags that were noted since they were last returned."""

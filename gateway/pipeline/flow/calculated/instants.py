@@ -132,7 +132,6 @@ class JointScan:
         self.layouts: Final = layouts
         self.instant: Instant | None = None  # that of the newest reading, while others are awaited
         self.end_ns = NEVER_NS  # of the period
-        self.read: Final[set[ScannedLayout]] = set()  # since the last `close`
         self._missing: set[ScannedLayout] = set()
         self._every_ns: Final = min(layout.every_ns for layout in layouts)
         self._grid: Final = grid
@@ -140,7 +139,6 @@ class JointScan:
     def add(self, layout: ScannedLayout, instant: Instant) -> bool:
         """Record a scan, and return whether no other is awaited."""
         self.open(instant)
-        self.read.add(layout)
         self._missing.discard(layout)
         return not self._missing
 
@@ -171,7 +169,6 @@ class JointScan:
         """Stop waiting, and return the instant."""
         instant, self.instant = self.instant, None
         assert instant is not None
-        self.read.clear()
         for layout in self._missing if now_ns >= self.end_ns else ():
             layout.is_silent |= layout.read_ns == NEVER_NS
         return instant

@@ -55,9 +55,12 @@ class Memory:
         """Whether an input has been unknown at some time since `sample`."""
         return self._is_interrupted
 
-    def continue_after_gap(self) -> None:
-        """Record that the step from `result` may be incomplete, as when its last sample is lost."""
-        self._has_gap, self._lacks_step = True, self._point.needs_previous_sample
+    def continue_after_gap(self, *, is_lost: bool = False) -> None:
+        """Record that the step from `result` may be incomplete, as when its last sample is lost.
+
+        With `is_lost`, values may be missing although the device reports each one.
+        """
+        self._has_gap, self._lacks_step = True, is_lost or self._point.needs_previous_sample
 
     def doubt_step(self) -> None:
         """Record that the last result is marked, because a message may have counted twice or not at all."""

@@ -101,7 +101,11 @@ class Network:
         self.evaluator.calculate(dependants.others if has_rest else dependants.tags, instant)
         for tag in dependants.accumulators:
             if tag.is_outdated:
-                tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
+                self._advance(tag, instant)
+
+    def _advance(self, tag: CalculatedTag, instant: Instant) -> None:
+        if tag.events is None or tag.events.instant is None:
+            tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
 
     def spread(
         self,
@@ -131,7 +135,7 @@ class Network:
                 tag.is_outdated = True
                 self.evaluator.calculate((tag,), instant)
             elif tag.follows_changes:
-                tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
+                self._advance(tag, instant)
 
         self.spread(changed, update)
         return report(self.blocks, instant)

@@ -6,9 +6,11 @@ stack: {status: done, how: "custom; see docs/development/translation.md"}
 figures:
   a tag sees only whole scans: {status: done, proof: [tests/pipeline/flow/calculated/test_instant_model.py]}
   events of several devices with the same time are one instant:
-    status: todo
-    kind: defect
+    status: done
+    proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py]
+  events with the same time are one instant in any order of arrival:
+    status: exempt
     risk: wrong
-    when: "Events with the same time are calculated one after the other if they come from different devices or in separate messages. A sum or group signal shows the state between them as good, which can raise an alarm and enter a window or a total."
-    remedy: "Give the alarm an `on_delay`. Send values that belong together in one message of one device."
-    why: "events never wait for other devices"
+    when: "Events with the same time are calculated one after the other if they arrive over 100 ms apart, if another reading of the tag's inputs comes between them, or if all inputs are in one device that sends them in separate messages. A sum or group signal then shows the state between them as good. Another reading also ends the wait of the calculated tags that the tag uses."
+    remedy: "Give the alarm an `on_delay`. Send a device's values that belong together in one message."
+    why: "a longer wait would delay alarms, and reorder the readings"

@@ -51,7 +51,7 @@ def resume(
     """Continue from a snapshot, and return the results that no scan will correct."""
     network = calculator.network
     if cause is Cause.TAKEOVER:
-        return _continue_totals(network, snapshot, now)
+        return _continue_totals(calculator, snapshot, now)
     _load_inputs(network, image)
     for tag in network.tags:
         before = snapshot.running.get(tag.point.reload_key)
@@ -98,7 +98,7 @@ def _continue_tag(calculator: Calculator, tag: CalculatedTag, before: RunningTag
     old, point, network = before.tag, tag.point, calculator.network
     if tag.detector is not None and old.detector is not None:
         tag.detector.adopt(old.detector)
-    if old.memory is not None:
+    if old.memory is not None and point.is_stateful:
         tag.memory = old.memory.for_point(point)
         if old.memory.shows_gap and old.memory.sample.is_held:
             network.evaluator.showing_gaps.add(tag)
@@ -134,9 +134,11 @@ def _await_first_readings(network: Network, unread: Mapping[str, int | None], no
             awaited[slot_of[name]] = due_ns
 
 
-def _continue_totals(network: Network, snapshot: StateSnapshot, now: Instant) -> Iterator[Batch]:
+def _continue_totals(calculator: Calculator, snapshot: StateSnapshot, now: Instant) -> Iterator[Batch]:
     """Let running tags continue from the other gateway's totals, and yield the results."""
-    slots, changed = network.slots, list[int]()
+    network, slots, changed = calculator.network, calculator.network.slots, list[int]()
+    # The partner's total may include the pending events already.
+    yield from calculator.pending.end_for(tag for tag in network.tags if snapshot.total_of(tag.point))
     for tag in network.tags:
         total = snapshot.total_of(tag.point)
         if total is None or (value := saved_value(tag.point, total.count)) is None:

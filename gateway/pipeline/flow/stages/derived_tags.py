@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -83,13 +84,14 @@ class DerivedTags:
         if plan.points:
             from gateway.pipeline.flow.calculated.engine import Calculator
 
+            create = partial(Calculator, now_ns=now_ns, grid=self.scan_grid, has_times=self._has_times)
             if plan.combined or any(layout.is_of_spans for layout in plan.layouts):
                 from gateway.pipeline.flow.calculated.window_inputs import WindowInputs, without_span_grids
 
-                self.calculated = Calculator(without_span_grids(plan), now_ns=now_ns, grid=self.scan_grid)
+                self.calculated = create(without_span_grids(plan))
                 self._spans = WindowInputs(plan, self.calculated.network)
             else:
-                self.calculated = Calculator(plan, now_ns=now_ns, grid=self.scan_grid)
+                self.calculated = create(plan)
             self.calculated.on_earlier_deadline = self._hub.arm
             self.calculated.network.evaluator.older = self._repeats.older
             self.calculated.network.evaluator.probably_older = self._repeats.probably_older
@@ -100,6 +102,13 @@ class DerivedTags:
         self.resume(replace(before, totals={**before.totals, **by_identity(map(Total, counts))}), cause)
         if self.calculated is not None and replay is not None:
             self._start_replay().withhold_again()
+
+    def _has_times(self, layout: Layout) -> bool:
+        """Return whether a layout's events can have the device's time, as far as that is known."""
+        policy = self._times.policy_of(layout)
+        if policy is None or policy.uses_gateway_time:
+            return False
+        return policy.replays_events or layout in self._times.timelines
 
     def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
         policies = {
@@ -330,6 +339,7 @@ class DerivedTags:
         """Put the results of scan classes and windows that are due."""
         if self.calculated is not None and self.calculated.deadline_ns() <= now_ns:
             self._put(self.calculated.stop_waiting(now_ns))  # also while blocked: its readings were accepted
+            self._after_calculation()
             if not self._hub.is_blocked():
                 self._advance_calculated(self.calculated, self._clock.wall_ns(), now_ns)
         if self.windows is not None and self.windows.deadline_ns() <= now_ns:
@@ -350,8 +360,15 @@ class DerivedTags:
         if self.calculated is not None:
             self.calculated.begin_stop()
 
+    def end_pending_instants(self, name: str | None = None) -> None:
+        """Put the results that wait for further events of the same time: all, or those of one tag."""
+        if self.calculated is not None and self.calculated.pending.open:
+            self._put(self.calculated.pending.end_if(lambda tag: name in {None, tag.point.shown.point.name}))
+            self._after_calculation()
+
     def finish_replays(self) -> None:
-        """Put the results that still wait for the end of a replay, because the gateway stops."""
+        """Put the results that still wait for events or the end of a replay, because the gateway stops."""
+        self.end_pending_instants()
         if self._replay is not None and not self._hub.is_blocked():
             self._put(self._replay.finish(*self._now()))
 

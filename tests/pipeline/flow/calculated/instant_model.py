@@ -13,7 +13,7 @@ HUGE = 1e12
 
 @dataclass(frozen=True)
 class Reading:
-    """The response of a polled device in the scan number `scan`, or else the events of one time."""
+    """The response of a polled device in the scan number `scan`, or else all events of one time."""
 
     states: dict
     scan: int | None = None
@@ -95,8 +95,8 @@ def count_of_good(text, names):
 def instants(inputs, readings):
     """Yield the instants in which these tags were read, each as its readings, in the order of their effect.
 
-    Events take effect at once. A scan does when each of the devices has responded, or when the next one
-    begins. A device that was lost is not awaited.
+    Events take effect in the order of their arrival. A scan does when each of the devices has responded,
+    or when the next one begins. A device that was lost is not awaited.
     """
     devices = {name.partition("/")[0] for name in inputs if name.startswith("plc")}
     lost, awaited, responses, scan = set(), set(), {}, None

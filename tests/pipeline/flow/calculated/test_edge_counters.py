@@ -18,7 +18,7 @@ from tests.pipeline.flow.calculated.replay_rig import (
     replay,
     started,
 )
-from tests.pipeline.flow.hub_rig import S
+from tests.pipeline.flow.hub_rig import MS, S
 
 RISE = "(1 if {0} and not prev({0}) else 0)".format
 COUNTERS = {
@@ -36,8 +36,9 @@ TEXT = SITE + "".join(f"      {name}: {{expr: prev + {expr}, start: 0}}\n" for n
 
 def happen(rig, name, values):
     for value in values:
-        rig.wait(200)
+        rig.wait(100)
         rig.put([(name, value, rig.now)])
+        rig.wait(100)  # for events of the other station with that time
 
 
 def read_all(rig):
@@ -247,7 +248,7 @@ def test_the_events_that_a_station_repeats_count_once(cause, interruption):
     rig, sent = started(TEXT + f"      rise: {{expr: prev + ({step}), start: 0}}\n"), []
     for event in [*(("x/a", value) for value in PULSES), ("x/u", 98.0), ("x/u", 101.0)]:
         happen(rig, event[0], event[1:])
-        sent.append((*event, rig.now))
+        sent.append((*event, rig.now - 100 * MS))
     if interruption == "kill":
         rig = rig.restarted(is_killed=True)
     else:

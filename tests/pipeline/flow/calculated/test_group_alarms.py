@@ -91,8 +91,8 @@ def test_a_latch_keeps_a_trip_while_another_input_is_bad(expression, is_read):
     rig.wait(20_000)
     assert rig.current("latch")[0] is None
     for value in (True, False):
-        rig.wait(200)
         rig.put([("x/a", value, rig.now)])
+        rig.wait(200)
         assert rig.current("latch") == (True, REPLACED)
     rig.respond(Y)
     assert rig.current("latch") == (True, 0)

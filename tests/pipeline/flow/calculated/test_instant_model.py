@@ -2,6 +2,7 @@
 
 import random
 from dataclasses import replace
+from itertools import groupby
 
 import pytest
 
@@ -11,7 +12,7 @@ from tests.pipeline.flow.calculated.instant_model import Reading, combined, deci
 from tests.pipeline.flow.calculated.replay_rig import LOST, ReplayRig
 from tests.pipeline.flow.hub_rig import MS
 
-REGRESSIONS = [10_443, 10_444, 70_025, 70_026, 70_039, 70_051]
+REGRESSIONS = [10_443, 10_444, 70_025, 70_026, 70_039, 70_051]  # of sites with one station
 SEEDS = [*range(24), *REGRESSIONS, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(24, 524))]
 SITE = """
 version: 1
@@ -26,15 +27,21 @@ devices:
     link: rtu
     common_address: 1
     tags: {a: {at: 1, type: single}, b: {at: 2, type: single}, u: {at: 3, type: float}}
+  y: {link: rtu, common_address: 2, tags: {a: {at: 1, type: single}, u: {at: 3, type: float}}}
+  z: {link: rtu, common_address: 3, tags: {u: {at: 3, type: float}}}
 """
-STATION = {"x/a": False, "x/b": False, "x/u": 1.0}
+STATIONS = [{"x/a": False, "x/b": False, "x/u": 1.0}, {"y/a": False, "y/u": 2.0}, {"z/u": 3.0}]
 
 
-def generated_site(chance):
+def is_number(name):
+    return name.endswith("/u")
+
+
+def generated_site(chance, reported):
     devices = [f"plc-{number}" for number in range(chance.choice([2, 3, 18]))]
     all_u, all_on = ([f"{device}/{name}" for device in devices] for name in ("u", "on"))
-    numbers = [tag(name) for name in (*all_u[:3], "x/u")]
-    states = [tag(name) for name in (*all_on[:3], "x/a", "x/b")]
+    numbers = [tag(name) for name in (*all_u[:3], *filter(is_number, reported))]
+    states = [tag(name) for name in (*all_on[:3], *(name for name in reported if not is_number(name)))]
     formulas = {}
     for number in range(14):
         (n, m), (s, t) = chance.sample(numbers, 2), chance.sample(states, 2)
@@ -91,18 +98,23 @@ def alarmed_tags(chance, numbers, states, all_u, all_on):
 
 
 class Plant:
-    """Devices that respond in any order, are slow or lost, and a station that sends events in groups."""
+    """Devices that respond in any order, are slow or lost, and stations that send events in groups."""
 
     def __init__(self, seed):
         self.chance = random.Random(seed)
-        text, self.devices, self.formulas = generated_site(self.chance)
-        self.rig, self.station, self.readings = ReplayRig(text), dict(STATION), [Reading(dict(STATION))]
-        self.rig.respond(STATION)
+        stations = STATIONS[:1] if seed in REGRESSIONS else STATIONS
+        self.sizes = [1, 1, 2] if seed in REGRESSIONS else [1, 2, 3, 4]  # of the events with one time
+        self.reported = {name: value for station in stations for name, value in station.items()}
+        text, self.devices, self.formulas = generated_site(self.chance, self.reported)
+        self.rig, self.readings = ReplayRig(text), [Reading(station) for station in stations]
+        for station in stations:
+            self.rig.respond(station)
         self.rig.wait(5000)
         self.buffer, self.lost, self.slow = [], set(), set()
         for scan in range(25):
             self.scan(scan)
         self.readings.append(Reading({}, scan=25))
+        self.rig.wait(100)
 
     def scan(self, scan):
         chance, rig, end_ns = self.chance, self.rig, self.rig.now + 1000 * MS
@@ -134,18 +146,30 @@ class Plant:
     def happen(self):
         chance, rig, rate = self.chance, self.rig, 1.5 / len(self.devices)
         if chance.random() < rate:
-            names = chance.sample(sorted(STATION), chance.choice([1, 1, 2]))
-            events = {name: self.number() if name == "x/u" else not self.station[name] for name in names}
-            self.station |= events
+            names = chance.sample(sorted(self.reported), chance.choice(self.sizes))
+            events = {name: self.number() if is_number(name) else not self.reported[name] for name in names}
+            self.reported |= events
             self.buffer.append((events, rig.now))
             rig.wait(15)
         if self.buffer and chance.random() < rate / 2:
-            rows = [(name, value, at_ns) for events, at_ns in self.buffer for name, value in events.items()]
-            rig.put(sorted(rows, key=lambda row: row[0] == "x/u") if chance.random() < 0.5 else rows)
+            self.send_buffer()
             self.readings += [Reading(events) for events, _ in self.buffer]
             self.buffer = []
         if chance.random() < rate / 10:
             rig.configure()
+
+    def send_buffer(self):
+        """Each frame has events of one station, so those of one time arrive in several frames."""
+        rows = []
+        for events, at_ns in self.buffer:
+            stations = [name[0] for name in events]
+            names = sorted(events, key=lambda name: stations.index(name[0]))
+            rows += [(name, events[name], at_ns) for name in names]
+        for number, (_, frame) in enumerate(groupby(rows, key=lambda row: row[0][0])):
+            if number:
+                self.rig.wait(self.chance.choice([0, 1, 8]))
+            is_by_type = self.chance.random() < 0.5
+            self.rig.put(sorted(frame, key=lambda row: is_by_type and is_number(row[0])))
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -1,8 +1,8 @@
-"""A stop during a scan publishes no half instant, and a redelivered message counts once or is marked."""
+"""A stop or an extra read publishes no half scan, and a redelivered message counts once or is marked."""
 
 import pytest
 
-from gateway.core.batch import Batch, BatchCause, BatchKind
+from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.kit.messages.redeliveries import mark_possible_repeats
 from tests.pipeline.flow.calculated.replay_rig import SITE, ReplayRig, started
@@ -31,6 +31,23 @@ def test_a_stop_drops_the_unfinished_instant():
     rig.hub.derived.begin_stop()
     rig.wait(3000)  # another link is slow to stop
     rig.hub.derived.finish_replays()
+    assert {record.value for record in rig.records("power")} == {400}
+
+
+@pytest.mark.parametrize("part", [None, ScanPart.NAMED])
+def test_an_extra_read_joins_the_unfinished_instant(part):
+    rig = ReplayRig(METERS)
+    first, second = (rig.hub.image.place(device, "p")[0] for device in ("plc-1", "plc-2"))
+    rig.rig.put(first, 50.0)
+    rig.rig.put(second, 350.0)
+    rig.wait(1000)
+    rig.rig.put(first, 350.0)
+    rig.wait(20)
+    extra = Batch(layout=first, values=(340.0,), received_ns=rig.now, monotonic_ns=rig.now)
+    extra.part, extra.columns = part, part and (0,)
+    rig.hub.put(extra)
+    rig.wait(20)
+    rig.rig.put(second, 60.0)
     assert {record.value for record in rig.records("power")} == {400}
 
 

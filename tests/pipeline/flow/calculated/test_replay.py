@@ -137,6 +137,7 @@ def test_a_live_result_has_the_time_of_its_event(tag):
     rig = started()
     rig.scan(on=False)
     rig.put([("x/a", True, at := rig.now - 40 * MS)])
+    rig.wait(100)
     assert rig.records(tag)[-1] == (at, 1, 0, BatchCause.EVENT, True)
 
 
@@ -148,6 +149,7 @@ def test_a_response_by_an_unsynchronised_gateway_takes_the_time_from_no_later_re
     rig.put([(name, False, None) for name in Y], BatchCause.INTERROGATION, time_quality=unsynchronised)
     rig.wait(5000)
     rig.put([("x/a", True, at := rig.now - 40 * MS)])
+    rig.wait(100)
     assert rig.records("group")[-1] == (at, 1, 0, BatchCause.EVENT, True)
 
 

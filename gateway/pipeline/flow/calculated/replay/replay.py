@@ -60,6 +60,7 @@ class Replay:
         }
         origins = self.graph.origins
         calculated.network.evaluator.replays = lambda layout: layout in origins and origins[layout].replays
+        calculated.pending.date = self._date_instant
 
     # Configuration
 
@@ -201,6 +202,18 @@ class Replay:
                 aware = self._calculated.plan.quality_aware
                 date_results(result, events, self.graph, aware, is_replay=is_replay)
             yield result
+
+    def _date_instant(self, result: Batch, read: Collection[int]) -> None:
+        """Like `after`, for the results of an instant that has waited. These slots still have its events."""
+        slots, events = self._calculated.network.slots, dict[Leaf, Change]()
+        for slot in read:
+            if isinstance(leaf := self.graph.nodes.get(slots.names[slot]), Leaf) and leaf.track.changes:
+                last = leaf.track.changes[-1]
+                if last.is_event and not last.time_quality and last.time_ns == slots.source_ns[slot]:
+                    events[leaf] = last
+        if events:
+            is_replay = any(event.time_ns in self._replayed for event in events.values())
+            date_results(result, events, self.graph, self._calculated.plan.quality_aware, is_replay=is_replay)
 
     def _lacks_current_value(self, leaf: Leaf) -> bool:
         return leaf.track.is_out or leaf in self._withheld
@@ -363,6 +376,9 @@ class Replay:
             or not ready.keys().isdisjoint(leaf.users)
         ]
         yield from self._release(ended, wall_ns, now_ns)
+        # A review would take the result of a pending instant for a missing one.
+        if names := {result.name for result in ready}:
+            yield from self._calculated.pending.end_if(lambda tag: tag.point.shown.point.name in names)
         combined = {result: at_ns for result, at_ns in ready.items() if result.is_combined}
         if combined:
             review = Review(self.graph, combined, self._replayed, self._calculated.plan.quality_aware)
@@ -401,7 +417,9 @@ class Replay:
 
     def _count(self, groups: Iterable[Result], wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Pass the pulses of group signals that the live calculation has missed to the tags with a memory."""
+        slots = self._calculated.network.slots
         for group in sorted(groups, key=lambda group: group.order):
+            yield from self._calculated.pending.end_for(slots.users[slots.of[group.name]])
             self._uncounted.remove(group)
             since_ns, group.track.uncounted_ns = group.track.uncounted_ns, None
             assert since_ns is not None
@@ -431,8 +449,10 @@ class Replay:
     def _recall(
         self, past: list[PastStates], wall_ns: int, now_ns: int, partial: Collection[str] = ()
     ) -> Iterator[Batch]:
-        now = event_at(wall_ns, now_ns)
-        for batch in recall(self._calculated.network, past, now, partial) if past or partial else ():
+        if not (past or partial):
+            return
+        yield from self._calculated.pending.end_if(lambda tag: tag.point.is_stateful)
+        for batch in recall(self._calculated.network, past, event_at(wall_ns, now_ns), partial):
             if batch.is_late:
                 self._record_results(batch)
             yield batch

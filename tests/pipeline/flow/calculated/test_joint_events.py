@@ -1,0 +1,143 @@
+"""Events of several devices with the same time are one instant, and nothing else waits for them."""
+
+import pytest
+
+from gateway.core.batch import BatchCause
+from tests.pipeline.flow.calculated.replay_rig import PARTIAL, ReplayRig
+from tests.pipeline.flow.hub_rig import MS, S
+
+SITE = """
+version: 1
+gateway: {name: gw}
+links: {rtu: {driver: iec104, host: 127.0.0.1}}
+templates:
+  station: {tags: {runs: {at: 1, type: single}, p: {at: 2, type: float}, u: {at: 3, type: float}}}
+devices:
+  x: {link: rtu, common_address: 1, use: station}
+  y: {link: rtu, common_address: 2, use: station}
+  bay:
+    tags:
+      power:   {expr: x/p + y/p}
+      spare:   {expr: 500 - power}
+      double:  {expr: 2 * x/p}
+      idle:    {expr: not (x/runs or y/runs)}
+      sampled: {expr: x/p + y/p, scan: 1s}
+      energy:  {expr: prev + power * dt, start: 0, scan: 1s}
+      added:   {expr: prev + x/p + y/p, start: 0}
+      stops:   {expr: prev + (1 if idle and not prev(idle) else 0), start: 0}
+"""
+MESSAGES = {"replays_events": False, "has_messages": True}
+
+
+def started(**policy):
+    rig = ReplayRig(SITE, **policy)
+    rig.put([("x/runs", True, rig.now), ("x/p", 50.0, rig.now)])
+    rig.put([("y/runs", False, rig.now), ("y/p", 350.0, rig.now)])
+    rig.wait(5000)
+    return rig
+
+
+def shown(rig, tag):
+    return {record.value for record in rig.records(tag)} - {None}
+
+
+@pytest.mark.parametrize("policy", [{}, MESSAGES])
+@pytest.mark.parametrize("age_s", [0, 3])
+def test_meters_whose_sum_stays_the_same(policy, age_s):
+    rig = started(**policy)
+    for number, (first, second) in enumerate([(350.0, 50.0), (50.0, 350.0)] * 2):
+        at_ns = rig.now - age_s * S + number * MS
+        rig.put([("x/u", 230.0, at_ns)])
+        rig.put([("y/u", 230.0, at_ns)])
+        rig.put([("x/p", first, at_ns)])
+        assert rig.current("double") == (2 * first, 0)
+        rig.wait(99)
+        rig.put([("y/p", second, at_ns)])
+        assert rig.current("added") == (400 * (number + 2), 0)
+    assert (shown(rig, "power"), shown(rig, "spare")) == ({400}, {100})
+
+
+def test_stations_that_hand_over_duty():
+    rig = started()
+    rig.put([("x/runs", False, at_ns := rig.now)])
+    rig.wait(30)
+    rig.put([("y/runs", True, at_ns)])
+    rig.wait(1000)
+    assert (shown(rig, "idle"), rig.current("stops")) == ({False}, (0, 0))
+
+
+def test_states_with_another_time_are_another_instant():
+    rig = started()
+    rig.put([("x/runs", False, at_ns := rig.now - 5 * MS)])
+    rig.put([("y/runs", True, at_ns + MS)])
+    rig.wait(100)
+    assert [record[:2] for record in rig.records("idle")[-2:]] == [(at_ns, True), (at_ns + MS, False)]
+
+
+def test_a_backlog_in_the_order_of_its_times():
+    rig = started()
+    rig.lose(["x/runs", "x/p"])
+    rig.lose(["y/runs", "y/p"])
+    rig.wait(20_000)
+    for number in range(10):
+        at_ns, first = rig.now - (15 - number) * S, 50.0 if number % 2 else 350.0
+        rig.put([("x/p", first, at_ns)])
+        rig.put([("y/p", 400 - first, at_ns)])
+    rig.wait(5000)
+    assert shown(rig, "power") == {400}
+    assert rig.current("power") == (400, 0)
+
+
+def test_a_scan_class_sees_the_previous_instant():
+    rig = started()
+    rig.wait(980)
+    rig.put([("x/p", 350.0, at_ns := rig.now)])
+    rig.wait(40)
+    rig.put([("y/p", 50.0, at_ns)])
+    before = rig.current("energy")[0]
+    rig.wait(2000)
+    assert shown(rig, "power") == shown(rig, "sampled") == {400}
+    assert rig.current("energy") == (pytest.approx(before + 800), 0)
+
+
+@pytest.mark.parametrize("end", ["deadline", "reload", "stop", "loss", "response"])
+def test_a_single_event_has_its_result(end):
+    rig = started()
+    rig.put([("x/p", 60.0, at_ns := rig.now)])
+    rig.wait(99)
+    assert rig.current("power") == (400, 0)
+    {
+        "deadline": lambda: rig.wait(1),
+        "reload": rig.configure,
+        "stop": rig.hub.derived.finish_replays,
+        "loss": lambda: rig.lose(["y/p"]),
+        "response": lambda: rig.respond({"y/p": 1.0}),
+    }[end]()
+    assert (at_ns, 410, 0, BatchCause.EVENT, True) in rig.records("power")
+    assert 810 in shown(rig, "added")
+
+
+def test_a_lost_device_is_not_awaited():
+    rig = ReplayRig(SITE + '      best: {expr: "max(usable(x/p, y/p))"}\n')
+    rig.lose(["y/p"])
+    rig.put([("x/p", 60.0, rig.now)])
+    assert rig.current("best")[0] == 60
+
+
+@pytest.mark.parametrize(("wait_ms", "added", "mark"), [(50, 810, PARTIAL), (100, 1220, 0)])
+def test_a_kill_loses_no_pending_count_silently(wait_ms, added, mark):
+    rig, saved = started(), {}
+
+    def commit(*, only_edges=True):
+        saved.update({count.tag: count for count in rig.hub.derived.take_unsaved(only_edges=only_edges)})
+
+    commit(only_edges=False)
+    rig.hub.derived.on_edges = commit
+    rig.put([("x/p", 60.0, rig.now), ("x/runs", False, rig.now)])
+    rig.wait(wait_ms)
+    rig = ReplayRig(SITE, now_ns=rig.now + 5 * S, counts=saved.values())
+    rig.put([("x/p", 60.0, rig.now), ("x/runs", False, rig.now)])
+    rig.put([("y/p", 350.0, rig.now), ("y/runs", False, rig.now)])
+    rig.wait(100)
+    assert rig.current("added") == (added, mark)
+    assert rig.current("stops")[1] == mark
