@@ -46,13 +46,10 @@ def test_no_id_runs_twice_across_a_forced_period(steps):
 @pytest.mark.parametrize(
     ("seed", "options", "steps"),
     [
-        pytest.param(
+        (
             9010,
             {"bridge": True, "drift1": 200, "leader": 1},
             "pair replace 2 0.5; wait 4; pair pause active 8; wait 0.85; pair fill_disk active 9.2",
-            marks=pytest.mark.xfail(
-                strict=True, raises=AssertionError, reason="the active gateway's disk fills up"
-            ),
         ),
         (
             9129,

@@ -56,7 +56,7 @@ class Readings:
         self._clock: Final = clock
         self._since_ns: int | None = None  # None during an interruption
         self._start: int | None = None  # the first mark after `_since_ns`
-        self._interval_ns = 0  # between the last two scans; on a busy link it exceeds `every_ns`
+        self._intervals_ns = 0, 0  # between the last three scans; on a busy link they exceed `every_ns`
 
     @property
     def since_ns(self) -> int | None:
@@ -92,9 +92,10 @@ class Readings:
         elif batch.quality and _lacks_reading(batch.quality):
             self._since_ns = None
         elif batch.columns is None and not batch.is_repeated:
-            usual_ns = max(self.every_ns, self._interval_ns)
-            self._interval_ns = 0 if self._since_ns is None else batch.monotonic_ns - self.read_ns
-            if self._interval_ns > usual_ns * 3 // 2 + _JITTER_NS:  # a scan is missing
+            usual_ns = max(self.every_ns, min(self._intervals_ns))  # one long pause is not the link's pace
+            interval_ns = 0 if self._since_ns is None else batch.monotonic_ns - self.read_ns
+            self._intervals_ns = self._intervals_ns[1], interval_ns
+            if interval_ns > usual_ns * 3 // 2 + _JITTER_NS:  # a scan is missing
                 self._since_ns = None
             self._on_read(batch.monotonic_ns)
 
