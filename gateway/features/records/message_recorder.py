@@ -291,10 +291,11 @@ class MessageRecorder:
             self._wake.set()
 
     def _may_repeat_state(self, message: Message, trigger: Sample) -> bool:
-        """Return whether a historical counter has a record from a state, though with other values."""
+        """Return whether a historical trigger may have a record from a state, though with other values."""
         time_ns = newest_time(message.fields.values())[0] or 0
-        return (message.is_past and not message.is_state and not self.plan.spec.is_on_rise) and any(
-            record.after_ns <= time_ns <= record.upto_ns and record.values[0] == trigger.value
+        level = self._level_of(trigger)
+        return (message.is_past and not message.is_state) and any(
+            record.after_ns <= time_ns <= record.upto_ns and record.values[0] == level
             for record in self._state.from_states
         )
 

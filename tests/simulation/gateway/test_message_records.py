@@ -243,6 +243,23 @@ def test_each_trigger_of_an_outage_has_one_record_from_the_birth_or_the_history(
     run(story())
 
 
+def test_a_historical_rise_that_may_have_a_record_from_the_birth_is_marked(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Node, on="rise") as node:
+            node.publish("NBIRTH", {"serial": 0, "force": 0})
+            await asyncio.sleep(3)
+            past_ms, node.seq = node.now_ms() - 2000, -1
+            node.publish("NBIRTH", {"serial": 1, "force": 0})
+            await asyncio.sleep(1)
+            node.publish("NDATA", {"serial": 1, "force": 10}, {"force": 0}, past_ms=past_ms)
+            await asyncio.sleep(1)
+            node.publish("NDATA", {"serial": 0}, {"serial": 2, "force": 20})
+            await asyncio.sleep(1)
+            assert (node.values(), node.marks()) == ([(1, 0), (1, 10), (2, 20)], [False, True, False])
+
+    run(story())
+
+
 def test_a_historical_counter_that_has_a_record_from_the_birth_is_marked(tmp_path):
     async def story():
         async with running(tmp_path, kind=Node) as node:
