@@ -125,6 +125,10 @@ class GatewayInput:
             monotonic_ns=delivery.monotonic_ns,
             age=age,
         )
+        if before_ns := self._duplicates.unknown_before_ns:
+            older = [batch for batch in batches if _is_older(batch, before_ns)]
+            device.redeliveries.mark(older)
+            mark_possible_repeats(older)
         for batch in batches:
             self.payload, self.columns = delivery.payload, batch.columns or ()
             if device.watches and age is Age.LIVE and not message.historical:

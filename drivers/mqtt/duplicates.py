@@ -35,6 +35,8 @@ REMEMBERED_MAX: Final = 4096
 QUERY_TIMEOUT_S: Final = 10.0
 _RECORD: Final = struct.Struct(f"<I{ID_BYTES}sq")  # device, message ID, time of arrival or `_STORED`
 _STORED: Final = 0
+# The time in a record that has the file's checksum instead of a device. To 0.6.0 it is an unstored message.
+_CHECKSUM: Final = (1 << 63) - 1
 _REWRITE_MIN: Final = 65_536  # records that are appended before the file is compacted
 _Key: TypeAlias = tuple[int, bytes]  # the checksum of the device's name, and the message ID
 _log = logging.getLogger("gateway.link")
@@ -46,6 +48,7 @@ class Duplicates:
     def __init__(self, link: str) -> None:
         self.count = 0  # duplicates dropped
         self.warning = ""
+        self.unknown_before_ns = 0  # IDs are lost, so a message with an earlier time may be a duplicate
         self._file: StateFile[bytes] | None = None
         self.history: PastValues | None = None
         self._link: Final = link
@@ -57,6 +60,7 @@ class Duplicates:
         self._unrecorded: list[ManualReceipt] = []  # committed after the attempt to write `_unwritten`
         self._has_unwritten: Final = asyncio.Event()
         self._appends_left = 0  # the first write replaces the file
+        self._checksum = 0  # of the file
         self._last_arrival_ns = 0
 
     def set_state_dir(self, state: Path) -> None:
@@ -124,12 +128,14 @@ class Duplicates:
             return
         if len(data) % _RECORD.size:  # damage, or an interrupted write
             self._warn(f"{self._file.path}: is corrupt: its last record is incomplete")
+        elif not _is_intact(data):
+            self._warn(f"{self._file.path}: is corrupt: its checksum does not match")
         doubtful: dict[_Key, int] = {}  # in the order of arrival
         for key, message_id, arrival_ns in _RECORD.iter_unpack(data[: len(data) - len(data) % _RECORD.size]):
             if arrival_ns == _STORED:
                 doubtful.pop((key, message_id), None)
                 self._remember(key, message_id)
-            else:
+            elif arrival_ns != _CHECKSUM:
                 doubtful[key, message_id] = arrival_ns
         if not doubtful:
             return
@@ -180,11 +186,27 @@ class Duplicates:
     async def _add_to(self, file: StateFile[bytes], records: list[bytes]) -> bool:
         self._appends_left -= len(records)
         may_append = self._appends_left >= 0 and not file.error
-        if may_append and await asyncio.to_thread(_append, file.path, records):
+        if may_append and await asyncio.to_thread(_append, file.path, self._with_checksum(records)):
             return True
         stored = {key: bytes(ids) for key, ids in self._stored.items()}
         self._appends_left = max(_REWRITE_MIN, 2 * sum(map(len, stored.values())) // ID_BYTES)
-        return await asyncio.to_thread(_replace, file, stored, records)
+        return await asyncio.to_thread(self._replace, file, stored, records)
+
+    def _with_checksum(self, records: list[bytes]) -> bytes:
+        """Return the bytes that continue the file."""
+        data = b"".join(records)
+        self._checksum = crc32(data, self._checksum)
+        return data + _RECORD.pack(self._checksum, b"", _CHECKSUM)
+
+    def _replace(self, file: StateFile[bytes], stored: dict[int, bytes], records: list[bytes]) -> bool:
+        """Replace the file with `stored` and the records, and return whether they are on disk. Blocking."""
+        kept = [
+            _RECORD.pack(key, ids[start : start + ID_BYTES], _STORED)
+            for key, ids in stored.items()
+            for start in range(0, len(ids), ID_BYTES)
+        ]
+        self._checksum = 0
+        return file.save(self._with_checksum(kept + records))
 
     async def _recorded_since(self, from_ns: int, devices: set[int]) -> set[int]:
         """Return the times of arrival of these devices' values in the normal lane of the history."""
@@ -212,30 +234,30 @@ class Duplicates:
             return times
 
     def _warn(self, reason: str) -> None:
+        self.unknown_before_ns = current_environment().clock.wall_ns()
         warning = f"duplicates from before a restart may be stored again, because {reason}"
         if warning != self.warning:
             _log.warning("cannot keep track of duplicates", extra={"link": self._link, "reason": reason})
         self.warning = warning
 
 
-def _append(path: Path, records: list[bytes]) -> bool:
+def _is_intact(data: bytes) -> bool:
+    """Return whether a file of whole records ends with its checksum, or is one of 0.6.0, which has none."""
+    records = [data[start : start + _RECORD.size] for start in range(0, len(data), _RECORD.size)]
+    content = [record for record in records if _RECORD.unpack(record)[2] != _CHECKSUM]
+    if len(content) == len(records):
+        return all(any(message_id) for _, message_id, _ in _RECORD.iter_unpack(data))
+    return records[-1] == _RECORD.pack(crc32(b"".join(content)), b"", _CHECKSUM)
+
+
+def _append(path: Path, data: bytes) -> bool:
     """Append records to the file. Return False if it must be replaced instead. Blocking.
 
     Appended records are not synchronised: losing them in a power cut can only cause duplicates.
     """
     try:
         with closing(current_environment().filesystem.open(path)) as file:
-            file.append(b"".join(records))
+            file.append(data)
     except OSError:  # the file may end with part of a record
         return False
     return True
-
-
-def _replace(file: StateFile[bytes], stored: dict[int, bytes], records: list[bytes]) -> bool:
-    """Replace the file with `stored` and the records, and return whether they are on disk. Blocking."""
-    kept = [
-        _RECORD.pack(key, ids[start : start + ID_BYTES], _STORED)
-        for key, ids in stored.items()
-        for start in range(0, len(ids), ID_BYTES)
-    ]
-    return file.save(b"".join(kept + records))

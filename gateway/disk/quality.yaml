@@ -60,12 +60,6 @@ damage:
   lost totals are uncertain, with a warning: {status: done, proof: [tests/runtime/test_failed_disk.py::test_lost_totals_are_uncertain_until_an_operator_accepts_them]}
   a lost alarm list is a warning for the whole run: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_alarm_list_is_a_warning_until_the_next_start]}
   a lost Sparkplug bdSeq and a truncated file of MQTT message ids are logged: {status: done, proof: [tests/disk/test_state_owners.py]}
-  is reported for each ID of an MQTT duplicate:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "Damage to the file of MQTT message ids is not reported if the file still consists of whole records. A duplicate can then be stored."
-    remedy: "There is no remedy."
-    why: "the records have no checksum, and the previous release must be able to read them"
+  is reported for each ID of an MQTT duplicate: {status: done, proof: [tests/drivers/mqtt/test_mqtt_gateway_format.py::test_damage_to_any_byte_of_the_ids_is_reported_and_marks_older_messages]}
   the configuration editor opens despite a damaged draft, key or record of a rollback: {status: done, proof: [tests/api/management/editor/test_configuration.py::test_the_editor_opens_despite_a_damaged_file]}
   the headline ends with the acknowledgement of a loss: {status: done, proof: [tests/pipeline/status/test_one_judgement.py]}

@@ -14,7 +14,7 @@ from drivers.mqtt.device import Device
 from drivers.mqtt.duplicates import REMEMBERED_MAX, Duplicates
 from drivers.mqtt.routing import Router, has_values
 from gateway.config.load import load
-from gateway.core.batch import BatchCause
+from gateway.core.batch import BatchCause, Recurrence
 from gateway.core.history import HistoryPage
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import describe
@@ -405,6 +405,34 @@ def test_a_message_is_acknowledged_after_the_attempt_to_record_its_id(tmp_path, 
         assert joint_receipt(duplicates.finish([COMMITTED])).is_committed() is not can_write
 
     asyncio.run(receive())
+
+
+def test_damage_to_any_byte_of_the_ids_is_reported_and_marks_older_messages(tmp_path):
+    path, collector = tmp_path / "mqtt-sessions/in.seen", Collector(tmp_path)
+
+    async def warning(data, duplicates):
+        path.write_bytes(data)
+        duplicates.set_state_dir(tmp_path)
+        await duplicates.load()
+        return duplicates.warning
+
+    async def main():
+        before = Duplicates("in")
+        before.set_state_dir(tmp_path)
+        for number in range(2):
+            accept(before, number)
+            before.finish([COMMITTED])
+            await run_briefly(before)
+        data = path.read_bytes()
+        assert not await warning(data, Duplicates("in"))
+        assert not await warning(data[:60], Duplicates("in"))  # as 0.6.0 writes it
+        for at in (*range(60), *range(80, len(data))):  # only the last checksum is needed
+            assert await warning(data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :], Duplicates("in")), at
+        assert await warning(bytes(len(data)), collector.duplicates)
+
+    asyncio.run(main())
+    collector.receive(scan())
+    assert (collector.batches[0].is_redelivered, collector.batches[0].recurrence) == (True, Recurrence.PAST)
 
 
 def test_a_file_that_cannot_be_read_is_reported(tmp_path):
