@@ -7,11 +7,12 @@ request, or at a stop, so that it costs no commit.
 from __future__ import annotations
 
 import hashlib
-import struct
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from gateway.core.batch import Batch
 from gateway.core.contracts.resume import ResumePositions
@@ -23,8 +24,9 @@ REMEMBERED_MAX: Final = 4096
 # Limit (HTTP driver): Webhook requests of one link that are remembered across a restart.
 # Beyond: The retry of an older request is stored again.
 SAVED_MAX: Final = 256
-_POSITION: Final = struct.Struct("<Q12si")  # number, identity, and the stored records or `_UNANSWERED`
-_UNANSWERED: Final = -1
+# A request's number and identity, and the stored records of answered requests, by their distance from it.
+_POSITION: Final = msgspec.msgpack.Decoder(tuple[int, bytes, dict[int, int]])
+_ANSWERS_MAX: Final = 16  # in one position
 _ALL: Final = 1 << 62
 
 
@@ -63,7 +65,7 @@ class Attempt:
 
 
 def _key(number: int) -> str:
-    return f"request {number % SAVED_MAX}"
+    return f"{number % SAVED_MAX:x}"
 
 
 class Retries:
@@ -73,16 +75,21 @@ class Retries:
         self._started_ns: Final = started_ns
         self._recent: Final[OrderedDict[bytes, Progress]] = OrderedDict()
         self._positions: ResumePositions | None = None
-        self._unsaved: dict[str, bytes] = {}
-        self._number = 0
+        self._number, self._identity = 0, b""  # of the last saved request
+        self._saved_answers: dict[int, int] = {}  # those in its position
+        self._answers: dict[int, int] = {}  # the stored records of requests, by number, until they are saved
 
     def restore(self, positions: ResumePositions) -> None:
         """Continue from the requests of the previous run."""
         self._positions = positions
         saved = filter(None, (positions.get(_key(number)) for number in range(SAVED_MAX)))
-        for number, identity, stored in sorted(map(_POSITION.unpack, saved)):
-            is_answered, self._number = stored != _UNANSWERED, number
-            self._recent[identity] = Progress(_ALL, 0, stored) if is_answered else Progress(doubtful=_ALL)
+        requests = sorted(map(_POSITION.decode, saved))
+        stored = {number - back: count for number, _, answers in requests for back, count in answers.items()}
+        for number, identity, _ in requests:
+            is_answered, self._number = number in stored, number
+            self._recent[identity] = (
+                Progress(_ALL, 0, stored[number]) if is_answered else Progress(doubtful=_ALL)
+            )
 
     def doubt(self, identities: Sequence[bytes]) -> None:
         """Note requests that an earlier run may have published without storing them."""
@@ -96,7 +103,7 @@ class Retries:
         """
         digest = hashlib.sha256(repr((path, key)).encode())
         digest.update(body)
-        earlier = self._recent.get(identity := digest.digest()[:12])
+        earlier = self._recent.get(identity := digest.digest()[:8])
         doubtful = 0 if earlier is None else _ALL if earlier.is_open else earlier.doubtful
         progress = earlier if key and earlier else Progress(doubtful=doubtful)
         progress.is_open = True
@@ -109,9 +116,8 @@ class Retries:
     def begin(self, attempt: Attempt) -> None:
         """Save an attempt, unless that is done. Call it before its values are put."""
         if not attempt.number:
-            attempt.number = self._number = self._number + 1
-            self._note(attempt, _UNANSWERED)
-            self.save()
+            self._save_next(attempt.identity)
+            attempt.number = self._number
 
     def end(self, attempt: Attempt, *, is_answered: bool) -> None:
         """Note whether an attempt has had status 200."""
@@ -122,17 +128,26 @@ class Retries:
             return
         progress.readings, progress.doubtful = _ALL, 0
         if attempt.number:
-            self._note(attempt, progress.stored_records)
-
-    def _note(self, attempt: Attempt, stored: int) -> None:
-        if self._number - attempt.number < SAVED_MAX:
-            self._unsaved[_key(attempt.number)] = _POSITION.pack(attempt.number, attempt.identity, stored)
+            self._answers[attempt.number] = progress.stored_records
 
     def save(self) -> None:
-        """Save the changes so far."""
-        changes, self._unsaved = self._unsaved, {}
-        if changes and self._positions is not None:
-            self._positions.put_all((), changes)
+        """Save which requests were answered."""
+        if self._answers:
+            self._save_last()
+        while self._answers:
+            self._save_next(b"")
+
+    def _save_next(self, identity: bytes) -> None:
+        self._number, self._identity, self._saved_answers = self._number + 1, identity, {}
+        self._save_last()
+
+    def _save_last(self) -> None:
+        while self._answers and len(self._saved_answers) < _ANSWERS_MAX:
+            number, stored = self._answers.popitem()
+            self._saved_answers[self._number - number] = stored
+        if self._positions is not None:
+            position = msgspec.msgpack.encode((self._number, self._identity, self._saved_answers))
+            self._positions.put_all((), {_key(self._number): position})
 
     def forget_progress(self) -> None:
         """Let unanswered requests start again, because a reload has changed who reads the records."""

@@ -30,6 +30,9 @@ class Response(NamedTuple):
     fields: Fields = ()
 
 
+_STOPPING: Final = Response(503, {"error": "the link is stopping"}, [("Retry-After", "5")])
+
+
 class Handler(Protocol):
     """Decides how a server responds."""
 
@@ -96,7 +99,12 @@ class ServerConnection(BufferedSession[Any]):
         self._deadline_ns = self._clock.monotonic_ns() + _LINGER_NS
 
     async def _handle(self, head: RequestHead, body: bytes) -> None:
-        response = await self._handler.handle(head, body, self._connection.peer.host)
+        try:
+            response = await self._handler.handle(head, body, self._connection.peer.host)
+        except asyncio.CancelledError:  # otherwise the listener would wait for this response
+            self._respond(_STOPPING, close=True)
+            self._connection.flush()
+            raise
         self._respond(response, close=self._is_half_closed)
         if self._http.is_over:
             await self._connection.close()

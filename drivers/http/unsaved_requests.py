@@ -19,6 +19,7 @@ from gateway.disk.marker_files import MarkerFiles
 from gateway.disk.state_directory import UNSAVED_REQUESTS
 
 _CHECK_S: Final = 0.05
+_STOP_CHECKS: Final = 6  # a working disk commits within this many checks
 _log = logging.getLogger("gateway.link")
 
 
@@ -57,6 +58,10 @@ class UnsavedRequests:
                     self._is_due.clear()
                 await self._mark(names if is_blocked() else names & self._files.names)
         finally:
+            for _ in range(_STOP_CHECKS):
+                if self._uncommitted() <= self._files.names or is_blocked():
+                    break
+                await asyncio.sleep(_CHECK_S)
             await self._mark(self._uncommitted())
 
     def _uncommitted(self) -> set[str]:

@@ -147,7 +147,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
 
         These are `Configuration`, `Devices`, `UplinkMessages`, `Hub`, `CommandDispatcher`, `ManualOverrides`,
         `Deliveries`, `Journal`, `HistoryService`, `Status`, `RecentLogs`, `WrittenValues`, `Probation`,
-        `ClockGrace`, `Ownerless`, `SharedPulseStore`, `ResumePositions` and `OutputGate`.
+        `ClockGrace`, `Ownerless`, `SharedPulseStore`, `ResumePositions`, `ServicePositions` and `OutputGate`.
         """
         if interface not in self._host:
             raise LookupError(f"the gateway has no {interface.__name__}; find services with Ports.service")

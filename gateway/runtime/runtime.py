@@ -25,7 +25,7 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.clock_grace import ClockGrace, GraceClock
 from gateway.core.contracts.pulses import SharedPulseStore
-from gateway.core.contracts.resume import ResumePositions
+from gateway.core.contracts.resume import ResumePositions, ServicePositions
 from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.probation import Probation
@@ -472,6 +472,7 @@ class Gateway:
             OutputGate: core.gate,
             SharedPulseStore: core.pulses,
             ResumePositions: core.links.resume_positions().of_services(),
+            ServicePositions: core.links.resume_positions().of_services(),
             Hub: core.hub,
             CommandDispatcher: core.commands,
             ManualOverrides: core.overrides,

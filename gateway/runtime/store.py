@@ -102,6 +102,7 @@ class Store(MonitoredPart):
         self.unstored_batches = 0  # batches delivered live without being stored, after a disk failure
         # returns the positions that must be in the same commit as the records that are being appended
         self.take_positions: Callable[[], Mapping[str, bytes]] | None = None
+        self.later_positions: dict[str, bytes] = {}  # they wait for a commit that can carry them
         self._settings = _settings(site)
         spills = any(is_spilling(buffer) for buffer in buffers_of(site))
         has_spilled = (self.directory / Priority.SPILLED.name.lower()).is_dir()
@@ -243,6 +244,8 @@ class Store(MonitoredPart):
         if lane is Priority.SPILLED and self.spool is not None:
             # peers acknowledge in any order, so the last receipt does not cover the others
             return joint_receipt([self.spool.hold(batch, stream) for batch, stream in batches])
+        if self.later_positions and lane is Priority.NORMAL:
+            self.append_later_positions()
         if self.take_positions is None:
             return self._append(batches, lane)
         with self.journal.commit_lock():
@@ -252,6 +255,12 @@ class Store(MonitoredPart):
         if positions and lane is Priority.ALARM:  # that lane does not wait for the interval
             self.journal.flush()
         return receipt
+
+    def append_later_positions(self) -> None:
+        """Append the positions that were waiting for a commit."""
+        positions, self.later_positions = self.later_positions, {}
+        if positions:
+            self.journal.append_positions(positions)
 
     def _spill(self, batch: Batch, stream: str) -> Receipt:
         return self._append(((batch, stream),), Priority.SPILLED)
@@ -268,6 +277,7 @@ class Store(MonitoredPart):
         """
         if self.spool is not None:
             self.spool.spill_late()
+        self.append_later_positions()
         self.journal.flush()
 
     def _append(self, batches: Sequence[StreamBatch], lane: Priority) -> Receipt:

@@ -36,3 +36,11 @@ class ResumingDriver(Protocol):
     def use_positions(self, positions: ResumePositions) -> None:
         """Set the positions of the driver's link. Called once, before `run`."""
         ...
+
+
+class ServicePositions(ResumePositions, Protocol):
+    """The positions of the gateway's services."""
+
+    def put_later(self, positions: Mapping[str, bytes]) -> None:
+        """Store positions with the next record, or at the stop, so that they cost no commit."""
+        ...

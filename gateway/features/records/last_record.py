@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.core.batch import Batch
-from gateway.core.contracts.resume import ResumePositions
+from gateway.core.contracts.resume import ServicePositions
 from gateway.core.point import Value
 from gateway.core.ports import Receipt
 from gateway.features.records.fresh_read import Sample
 
-_DIGEST_BYTES: Final = 8
+_DIGEST_BYTES: Final = 6
 
 
 def _digest(content: object) -> bytes:
@@ -29,10 +29,10 @@ def _position(level: Value, samples: Sequence[Sample | None]) -> bytes:
 class LastRecord:
     """The level of the trigger that has a record, and that record's values if they are known."""
 
-    def __init__(self, positions: ResumePositions, handshake: str) -> None:
+    def __init__(self, positions: ServicePositions, handshake: str) -> None:
         """`handshake` identifies the acknowledgement tag."""
         self._positions: Final = positions
-        self._key: Final = f"record {_digest(handshake).hex()}"
+        self._key: Final = _digest(handshake).hex()
         self._known = positions.get(self._key) or b""
         self._is_any_level = False  # the level that is observed next may have a record
 
@@ -43,7 +43,7 @@ class LastRecord:
         elif not self.has_level(level):
             self._known = b""
             if not level and self._positions.get(self._key):  # any other level gets a record, which saves it
-                self._positions.put_all((), {self._key: b""})
+                self._positions.put_later({self._key: b""})
 
     def assume(self, level: Value) -> None:
         """Assume that a level has a record with unknown values. None is the level that is observed next."""
@@ -68,6 +68,6 @@ class LastRecord:
 
     def put(self, level: Value, batch: Batch, samples: Sequence[Sample]) -> Receipt:
         """Put a record into the journal with its position. It is not sent before it is on disk."""
-        self.announce(level)
+        self._positions.put_later({self._key: _digest(level)})  # unless one commit has record and position
         self.confirm(level, samples)
         return self._positions.put_all([batch], {self._key: self._known})

@@ -22,7 +22,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.command import CommandResult
-from gateway.core.contracts.resume import ResumePositions
+from gateway.core.contracts.resume import ServicePositions
 from gateway.core.point import Point, Priority, Value, ValueType
 from gateway.features.records.acknowledgement_guard import AcknowledgementGuard
 from gateway.features.records.acknowledgement_writes import AcknowledgementWrites
@@ -50,7 +50,7 @@ class RecorderPorts(msgspec.Struct, frozen=True, kw_only=True):
     write: Callable[[str, str, Value, str], Awaitable[CommandResult]]  # (device, tag, value, issuer)
     journal_failure: Callable[[], str]  # why the journal no longer stores anything, or ""
     triggers: TriggerFile
-    positions: ResumePositions
+    positions: ServicePositions
     may_write: Callable[[], bool] = lambda: True  # False on a gateway of a pair that is not active
 
 

@@ -10,7 +10,7 @@ from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.api.ports import Devices, Ports
 from gateway.core.command import Command, CommandResult
-from gateway.core.contracts.resume import ResumePositions
+from gateway.core.contracts.resume import ServicePositions
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.ordered_set import OrderedSet
@@ -196,7 +196,7 @@ def create(ports: Ports) -> Records:
         write=write,
         may_write=lambda: ports.host(OutputGate).allows(Output.WRITE),
         journal_failure=journal_failure,
-        positions=ports.host(ResumePositions),
+        positions=ports.host(ServicePositions),
         triggers=TriggerFile(ports.filesystem, ports.state / TRIGGERS, journal_failure),
     )
     return Records(recorder_ports, ports.supervisor, recorder_ports.triggers.read())

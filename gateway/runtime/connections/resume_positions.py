@@ -31,6 +31,7 @@ _log = logging.getLogger("gateway.links")
 SHARE_PAUSE_S: Final = 1.0  # between two commits to the pair's store, which limits disk wear
 _HANDOVER_S: Final = 10.0  # how long events are sent before their commit when the role is handed over
 _COMMIT_S: Final = 1.0  # how long sharing waits for the journal
+_SERVICES: Final = "@s "
 
 
 class PositionStore:
@@ -55,7 +56,7 @@ class PositionStore:
 
     def of_services(self) -> LinkPositions:
         """Return the positions for services. A pair does not share them."""
-        return LinkPositions(self, "@service ")
+        return LinkPositions(self, _SERVICES)
 
     def get(self, key: str) -> bytes | None:
         """Return the newest position of a key with its link's prefix."""
@@ -68,16 +69,29 @@ class PositionStore:
         store, deferred = self._store, self._deferred.get(prefix)
         with store.journal.commit_lock():
             others = store.ends_of_other_lanes()
+            earlier = {
+                key: store.later_positions.pop(key) for key in positions.keys() & store.later_positions
+            }
             receipt = self._put_batches(batches) if batches else COMMITTED  # it may be called in `Hub.put`
             self._newest.update(positions)
             has_messages = any(batch.is_message for batch in batches)  # their rows are stored elsewhere
             if not (deferred or has_messages) and others == store.ends_of_other_lanes():
                 self._append(positions)
                 return receipt
+            self._append(earlier)
         if deferred is None:
             deferred = self._deferred[prefix] = CommitAcknowledger(self._append_deferred)
         deferred.enter(positions, [receipt])
         return receipt
+
+    def put_later(self, positions: Mapping[str, bytes]) -> None:
+        """As `ServicePositions.put_later`, for keys with their prefix."""
+        if self._deferred.get(_SERVICES):  # they must not overtake earlier positions of their keys
+            self.put_all(_SERVICES, (), positions)
+        else:
+            self._newest.update(positions)
+            self._durable.update(positions)  # only a pair's sharing reads this, and it omits these keys
+            self._store.later_positions.update(positions)
 
     def _append_deferred(self, changes: Sequence[Mapping[str, bytes]]) -> None:
         self._append({key: position for positions in changes for key, position in positions.items()})
@@ -192,6 +206,10 @@ class LinkPositions:
                 )
             prefixed[self._prefix + key] = bytes(position)
         return self._store.put_all(self._prefix, batches, prefixed)
+
+    def put_later(self, positions: Mapping[str, bytes]) -> None:
+        """As `ServicePositions.put_later`."""
+        self._store.put_later({self._prefix + key: position for key, position in positions.items()})
 
 
 def _prefix(link: LinkSpec) -> str:

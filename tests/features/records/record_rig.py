@@ -97,6 +97,8 @@ class Positions(dict):
     def __init__(self, hub):
         self._hub = hub
 
+    put_later = dict.update
+
     def put_all(self, batches, positions):
         self.update(positions)
         return self._hub.put(*batches) if batches else None

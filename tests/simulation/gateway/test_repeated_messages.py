@@ -155,6 +155,27 @@ def test_a_retry_is_marked_although_a_full_disk_has_stored_nothing(tmp_path, key
     run(story())
 
 
+def test_a_stop_during_a_request_is_prompt_and_marks_nothing_on_a_slow_disk(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            machine = line.world.machine
+            machine.job_delay_s = lambda _name, _chance: 0.1
+
+            async def post_later(serial):
+                await asyncio.sleep(serial / 50)
+                await line.post(serial)
+
+            requests = asyncio.gather(*map(post_later, range(50)), return_exceptions=True)
+            await asyncio.sleep(0.3)
+            await line.world.stop()
+            assert any(" 503 " in str(error) for error in await requests)
+            assert not list(machine.state.glob("requests-unsaved*"))
+            assert not [log for log in line.trace.logs if log.level == "ERROR"]
+            await line.world.start()
+
+    run(story())
+
+
 def test_a_request_that_is_repeated_before_its_response_is_marked(tmp_path):
     async def story():
         async with running(tmp_path, kind=Poster) as line:
