@@ -83,6 +83,14 @@ class ReceiverConnection:
         """The ID of the document whose message is not yet acknowledged, or an empty string."""
         return "" if self._exchange is None else self._exchange.id
 
+    @property
+    def open_ids(self) -> list[str]:
+        """The control IDs of the messages that may still be rejected, and that a stop would not repeat."""
+        exchange = self._exchange
+        return self._late.control_ids + (
+            [exchange.header.control_id] if exchange and exchange.is_stored else []
+        )
+
     async def send(self, document: OutgoingDocument) -> str | None:
         """Send a document and wait for its acknowledgement. See `DocumentDestination.send`."""
         self.is_busy = True

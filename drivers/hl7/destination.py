@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from drivers.hl7.config import Hl7Destination as Hl7DestinationModel
 from drivers.hl7.connection import ReceiverConnection
-from drivers.hl7.wire.acks import read_application_ack
-from drivers.hl7.wire.header import read_header
+from drivers.hl7.late_acks import rejection_reason_of
+from drivers.hl7.source_acks import EarlierIds, SeenAcks
+from drivers.hl7.wire.acks import Ack, read_application_ack
+from drivers.hl7.wire.header import MessageHeader, read_header
 from gateway.aio.environment import current_environment
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.contracts.document_transport import AcknowledgementMatch, OutgoingDocument, PortStatus
+from gateway.core.contracts.resume import ResumePositions
 
 if TYPE_CHECKING:  # a site with only MLLP does not load the HTTP stack
     from drivers.hl7.over_http.destination import HttpReceiverConnection
+
+_log = logging.getLogger("gateway.documents")
 
 
 def _create_connection(
@@ -38,10 +45,19 @@ class Hl7Destination:
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7DestinationModel)
         self._thread: Final = DetachedWorker("documents-hl7")  # reads large messages
+        self._model: Final = model
+        self._clock: Final = clock or current_environment().clock
         self._connections: Final = [
-            _create_connection(model, self._thread, clock or current_environment().clock)
-            for _ in range(model.connections)
+            _create_connection(model, self._thread, self._clock) for _ in range(model.connections)
         ]
+        self._seen: Final = SeenAcks()
+        self._earlier: EarlierIds | None = None
+        self._earlier_until_ns: Final = self._clock.monotonic_ns() + model.timeout_ns
+        self._on_lost: Callable[[], None] = lambda: None
+
+    def follow_rejections(self, name: str, positions: ResumePositions, on_lost: Callable[[], None]) -> None:
+        """As `AcknowledgedAtSource.follow_rejections`."""
+        self._earlier, self._on_lost = EarlierIds(positions, name), on_lost
 
     @property
     def unmatched_acks(self) -> int:
@@ -51,8 +67,11 @@ class Hl7Destination:
     @property
     def counters(self) -> Mapping[str, int]:
         """The count of unmatched rejections. See `CountingTransport.counters`."""
-        count = sum(connection.unmatched_refusals for connection in self._connections)
+        count = self._unmatched_refusals()
         return {"refusals that came too late or name no open message": count} if count else {}
+
+    def _unmatched_refusals(self) -> int:
+        return sum(connection.unmatched_refusals for connection in self._connections)
 
     def match_acknowledgement(self, data: bytes, *, sender: str) -> AcknowledgementMatch | None:
         """Find the sent message for an acknowledgement received at a source.
@@ -68,7 +87,30 @@ class Hl7Destination:
         ]
         if sum(match.is_open for match in matches) > 1:  # the same control ID is open on several connections
             return None
-        return max(matches, key=lambda match: match.is_open, default=None)
+        match = max(matches, key=lambda match: match.is_open, default=None)
+        if match is None and self._earlier is not None and ack.control_id in self._earlier:
+            is_same_host = sender == self._model.receiver.host
+            return AcknowledgementMatch(is_same_host, False, partial(self._apply_earlier, self._earlier, ack))
+        return match and match._replace(apply=partial(self._apply, match, header, ack, data))
+
+    def _apply(self, match: AcknowledgementMatch, header: MessageHeader, ack: Ack, data: bytes) -> None:
+        is_repeat, ignored = self._seen.is_repeat(header, data), self._unmatched_refusals()
+        if is_repeat and ack.is_positive:  # it would count for the next message with this control ID
+            return
+        self._seen.add(header, data)
+        match.apply()
+        if self._unmatched_refusals() > ignored and not is_repeat and self._model.ack_mode == "auto":
+            self._report_lost(ack)
+
+    def _apply_earlier(self, earlier: EarlierIds, ack: Ack) -> None:
+        earlier.discard(ack.control_id)
+        if not ack.is_positive:
+            self._report_lost(ack)
+
+    def _report_lost(self, ack: Ack) -> None:
+        facts = {"control_id": ack.control_id, "reason": rejection_reason_of(ack)}
+        _log.warning("a message that counts as delivered was rejected: correct or resend it", extra=facts)
+        self._on_lost()
 
     async def send(self, document: OutgoingDocument) -> str | None:
         """Send a document on a free connection.
@@ -82,6 +124,9 @@ class Hl7Destination:
     def close(self) -> None:
         """Stop the worker thread and close all connections."""
         self._thread.close()
+        if self._earlier is not None:
+            open_ids = [item for connection in self._connections for item in connection.open_ids]
+            self._earlier.save(open_ids, keeps_earlier=self._clock.monotonic_ns() < self._earlier_until_ns)
         for connection in self._connections:
             connection.close()
 

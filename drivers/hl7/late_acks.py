@@ -54,6 +54,11 @@ class LateAcks:
         """Whether no message is open."""
         return not self._open
 
+    @property
+    def control_ids(self) -> list[str]:
+        """The IDs of the open messages."""
+        return list(self._open)
+
     def expect(
         self, control_id: str, wait_s: float, on_response: Callable[[str], None]
     ) -> asyncio.Future[str | None]:

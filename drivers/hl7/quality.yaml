@@ -70,21 +70,16 @@ transport:
   application acknowledgements that arrive at a source are matched with sent messages: {status: done, proof: &late [tests/features/documents/test_document_acknowledgements.py]}
   reused control ids, receivers that close without responding, a stop during the wait after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reconnects.py, tests/features/documents/test_document_acknowledgements.py]}
   an acknowledgement applies only to a message already sent, and a constant control id does not stall after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reused_ids.py]}
-  a repeated AA at a source is recognised if its control id has been reused:
-    status: todo
-    kind: defect
+  a repeated AA at a source hides no rejection of the next message with its control id: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_repeated_aa_hides_no_rejection_of_the_next_message_with_its_id]}
+  a second AA with a new control id or time is told from that of the next message:
+    status: exempt
     risk: lost
-    when: "If a control ID is reused, and the receiver repeats an `AA` on a separate connection, it counts for the next message with that ID. That message may not have been accepted."
+    when: "If a control ID is reused, and the receiver sends a second `AA` on a separate connection that is no exact copy of the first, it counts for the next message with that ID. If the receiver then neither accepts nor rejects that message, its loss is not noticed."
     remedy: "Have the sender use unique control IDs."
+    why: "it looks exactly like the acknowledgement of the next message"
   a constant control id with errors only and no CA: {status: todo, kind: defect, why: "each message waits up to `timeout` for the previous message"}
   reloading `keep` or `max` does not lose a late rejection: {status: done, proof: *late}
-  application acknowledgements at a source are matched after a restart:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "After a restart, an acknowledgement on a separate connection is not matched to a message from before it. A late rejection then makes no dead letter, and is only logged and counted."
-    remedy: "Check the log after a restart, or use `ack_mode: original` if the receiver supports it."
-    why: "sent control ids are kept in memory only"
+  a rejection at a source after a restart is listed as a loss: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_rejection_after_a_restart_is_listed]}
   a message that got CA is not resent after a stop or reload: {status: done, proof: [tests/system/documents/test_mllp_commit_only.py, tests/features/documents/delivery/test_stop_with_open_confirmations.py]}
   a message that can still get a late rejection is not resent after a crash:
     status: todo

@@ -109,13 +109,7 @@ a redundant pair:
     when: "If a gateway loses the role while it is frozen or cut off from the broker, its delayed message can replace a newer retained value until the active gateway repeats that. Triggered records that have waited are retained too."
     remedy: "Have subscribers compare the timestamps."
     proof: [tests/features/redundancy/test_pair_backlog.py::test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway]
-  a new standby fills the gap of an active gateway whose disk is full:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If the active gateway freezes and its disk fills up before a new partner has caught up, a few scans that only the partner has read can be lost."
-    remedy: "Check the active gateway's free disk space before you replace its partner."
-    proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]
+  a new standby fills the gap of an active gateway whose disk is full: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]}
   a standby's total is right after its disk was full: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]}
   an increase is counted once after both gateways were down:
     status: todo
@@ -125,12 +119,7 @@ a redundant pair:
     remedy: "Use the counter's own value for a period with partial results."
     proof: [tests/simulation/gateway/test_pair_stories.py::test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated]
   a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
-  a pair keeps unsent command responses when a cloud session moves:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "When a cloud session moves to the partner, the responses to commands that the former gateway had not sent yet are lost."
-    remedy: "Repeat the command with the same `id`, which returns its result. The former gateway's audit log has it too."
+  command responses that a moving cloud session leaves behind are listed as a loss: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_response_that_a_moving_session_leaves_behind_is_listed]}
   a disabled device on an exclusive link of a pair: {status: done, proof: [tests/features/redundancy/test_pair_links.py]}
   a pair warns of each bridged pulse that it misses:
     status: todo

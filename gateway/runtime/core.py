@@ -73,6 +73,7 @@ from gateway.runtime.calculated_state import CalculatedState
 from gateway.runtime.connections.links import Links
 from gateway.runtime.connections.resume_positions import PositionStore
 from gateway.runtime.discarded_values import DiscardedValues
+from gateway.runtime.open_rows import OpenRows
 from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
 from gateway.shipped_features import PAIR_SECTION
@@ -231,6 +232,7 @@ class Core:
             ledger=Ledger(store.journal, store.spool, losses, consumers),
             fail=fail,
         )
+        self._open_rows: Final = OpenRows(store.journal, self.hub, self.deliveries.ledger, self.gate)
         self.addresses: Final = ServedAddresses(
             AtomicFile(filesystem, state / SERVED_ADDRESSES), store.probation
         )
@@ -403,6 +405,7 @@ class Core:
         self._store.maintain()
         self.deliveries.ledger.count_unstored(self._store.unstored_batches)
         self.hub.each_second()
+        self._open_rows.each_second()
         self._quiet_values.each_second()
         self.discarded_values.publish()
         self.disabled_values.publish()
@@ -423,6 +426,7 @@ class Core:
         self.hub.derived.begin_stop()
         await self.links.stop(timeout_s=LINKS_STOP_S)
         self.hub.abandon_scans()
+        self._open_rows.save()
         self.hub.derived.finish_replays()
         await self.overrides.store_known_values()
         await self._calculated.close()

@@ -94,15 +94,16 @@ def test_an_event_is_not_repeated_through_a_calculated_tag(tmp_path):
             site.networks[4001].wire.feed(b"17\r\n")
             assert "plain/results/of_message" in await site.topics(5)
             await site.reload("kind: mqtt", "kind: mqtt, client_id: other")
-            topics = await site.topics(30)
+            topics = {topic: payload["q"] for topic, payload in await site.received(30)}
             plain = [topic.removeprefix("plain/") for topic in topics if topic.startswith("plain/")]
             assert plain == ["oven/sp", "results/of_both", "results/of_polled"]
-            assert "retained/results/of_message" not in topics
+            # This broker retains nothing.
+            assert topics["retained/results/of_message"] == "uncertain/possible-repeat"
 
     run(scenario())
 
 
-def test_a_retained_event_goes_to_a_new_broker_but_is_not_repeated_by_a_reconnect(tmp_path):
+def test_a_retained_event_goes_to_a_new_broker_and_is_marked_after_a_reconnect(tmp_path):
     async def scenario():
         site = TwoBrokerSite(
             tmp_path, CONFIG.replace("\ndevices:\n", SCANNER).replace("{tag}", "{device}/{tag}")
@@ -117,9 +118,9 @@ def test_a_retained_event_goes_to_a_new_broker_but_is_not_repeated_by_a_reconnec
                 await site.reload(old, new)
                 assert events <= set(await site.topics(30))
             site.disconnect()
-            topics = await site.topics(30)
-            assert "retained/oven/sp" in topics
-            assert events.isdisjoint(topics)
+            qualities = {topic: payload["q"] for topic, payload in await site.received(30)}
+            assert qualities["retained/oven/sp"] == "good"
+            assert {qualities[topic] for topic in events} == {"uncertain/possible-repeat"}
 
     run(scenario())
 

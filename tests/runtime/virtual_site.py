@@ -84,6 +84,8 @@ class Subscriber:
                 wire.feed(b"\x40\x02" + rest[:2])
                 rest = rest[2:]
             self._message(topic, msgspec.json.decode(rest), is_retained=False)
+        elif kind == 8:  # SUBSCRIBE → SUBACK, §3.9
+            wire.feed(b"\x90\x03" + packet[1 + varint_size(packet) :][:2] + b"\x00")
         elif kind == 12:  # PINGREQ → PINGRESP, §3.13
             wire.feed(b"\xd0\x00")
 

@@ -74,6 +74,11 @@ class HttpReceiverConnection:
         """The ID of the document whose message is not yet acknowledged, or an empty string."""
         return "" if self._exchange is None else self._exchange.id
 
+    @property
+    def open_ids(self) -> list[str]:
+        """As `ReceiverConnection.open_ids`."""
+        return self._late.control_ids
+
     async def send(self, document: OutgoingDocument) -> str | None:
         """Post a document and evaluate the response. See `DocumentDestination.send`."""
         self.is_busy = True

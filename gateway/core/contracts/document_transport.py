@@ -14,6 +14,7 @@ from gateway.core.errors import LinkError, StorageError
 
 if TYPE_CHECKING:  # needed only for annotations
     from gateway.config.document_models import DestinationModel, SourceModel
+    from gateway.core.contracts.resume import ResumePositions
     from gateway.core.health.components import ListenerLoad
 
 
@@ -144,6 +145,13 @@ class AcknowledgedAtSource(Protocol):
 
     def match_acknowledgement(self, data: bytes, *, sender: str) -> AcknowledgementMatch | None:
         """Return the document that `data` may acknowledge, if any. This does not change anything."""
+        ...
+
+    def follow_rejections(self, name: str, positions: ResumePositions, on_lost: Callable[[], None]) -> None:
+        """Call `on_lost` if a document that counts as delivered is rejected, also after a restart.
+
+        Called once, after the previous destination with this name was closed.
+        """
         ...
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -22,6 +22,8 @@ class ReceiverKind(enum.Enum):
     RULE = "rule"
     SERVER = "server"
     HISTORY = "history"
+    UPLINK = "uplink"  # for its responses to commands
+    DESTINATION = "destination"  # of documents
 
 
 class DropReason(enum.Enum):
@@ -38,6 +40,8 @@ class DropReason(enum.Enum):
     UNENCODABLE = "unencodable"
     REJECTED = "rejected"
     DISCARDED = "discarded"
+    INTERRUPTED = "interrupted"
+    ROLLED_BACK = "rolled_back"
 
     @property
     def description(self) -> str:
@@ -62,6 +66,8 @@ _DESCRIPTIONS: Final = {
     DropReason.UNENCODABLE: "the values do not fit the receiver's format",
     DropReason.REJECTED: "the receiver rejected messages that could not be kept",
     DropReason.DISCARDED: "an operator discarded the data",
+    DropReason.INTERRUPTED: "a crash or a takeover came before the data was stored or sent",
+    DropReason.ROLLED_BACK: "the data went to another receiver, under a change that was rolled back",
 }
 
 
@@ -137,6 +143,14 @@ class RecordCounts:
             dropped=self.dropped.total(),
             dropped_by={reason.value: records for reason, records in self.dropped.items() if records},
         )
+
+
+OnLoss: TypeAlias = Callable[[str, DropReason, int], None]
+"""A function that lists a data loss, given the receiver's name, the reason and the number of records."""
+
+
+def ignore_loss(_name: str, _reason: DropReason, _records: int) -> None:
+    """The `OnLoss` of a part that runs outside a gateway."""
 
 
 class DataLoss(msgspec.Struct, frozen=True, kw_only=True):

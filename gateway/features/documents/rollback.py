@@ -202,6 +202,7 @@ class DocumentRollback:
         """Import the waiting documents of another journal, and return whether none are left to import."""
         directory, (store, worker) = Path(routing.journal), service.require_open()
         other = DocumentService(directory, clock=self._clock, settings=store.settings)
+        other.on_loss = service.on_loss
         try:
             if not await worker.run((directory / DOCUMENTS).is_dir):
                 return True

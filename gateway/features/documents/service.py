@@ -14,14 +14,17 @@ from gateway.config.document_models import PATIENTS, UPLINK, DocumentsSpec, Endp
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.contracts.document_transport import (
+    AcknowledgedAtSource,
     CountingTransport,
     DocumentDestination,
     DocumentIntake,
     ParsingDestination,
 )
+from gateway.core.contracts.resume import ResumePositions
 from gateway.core.documents.document import DocumentKind, IndexedKind
 from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
+from gateway.core.health.accounting import DropReason, OnLoss, ReceiverKind, ignore_loss
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily
 from gateway.core.probation import ObservesProbation, Probation
@@ -55,6 +58,7 @@ from gateway.features.documents.storage.queue import DocumentQueue
 from gateway.features.documents.storage.store import Destination, DocumentSettings
 from gateway.features.documents.transfer_audit import AuditTrail
 from gateway.features.documents.views import queue_view, warnings_of
+from gateway.pipeline.delivery.losses import LossRegister
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 
 STOP_TIMEOUT_S: Final = 0.3  # stop timeout for each source and destination
@@ -83,12 +87,16 @@ class Documents(Service[DocumentsSpec]):
         types: Mapping[str, DocumentKind],
         publish: Publish,
         probation: Probation | None = None,
+        positions: ResumePositions | None = None,
+        on_loss: OnLoss = ignore_loss,
     ) -> None:
         """`journal` is the journal's directory. `types` has the parser of each document type.
 
         `publish` sends a message through an uplink.
         """
         self._publish: Final = publish
+        self._positions: Final = positions
+        self._on_loss: Final = on_loss
         self._probation: Final = probation or Probation()
         self._state: Final = state
         self._filesystem: Final = filesystem
@@ -127,6 +135,7 @@ class Documents(Service[DocumentsSpec]):
             settings=_KEEP_ALL if self._probation.is_active else settings,
             trail=self._trail,
         )
+        service.on_loss = self._on_loss
         await service.start(_destinations(section), routes_of(section), allows_failed_disk=True)
         self._service = service
         self._probation.on_end(self._apply_limits)
@@ -331,6 +340,9 @@ class Documents(Service[DocumentsSpec]):
         self._destinations |= destinations
         self._starting = {}
         for name, destination in destinations.items():
+            if self._positions is not None and isinstance(destination.transport, AcknowledgedAtSource):
+                on_rejection = partial(self._on_loss, name, DropReason.REJECTED, 1)
+                destination.transport.follow_rejections(name, self._positions, on_rejection)
             self._supervisor.spawn(f"{TASK} to {name}", destination.run)
         self._sources |= sources
         for name, source in sources.items():
@@ -490,4 +502,6 @@ def create(ports: Ports) -> Documents:
         types=DocumentKinds(),
         publish=ports.host(UplinkMessages).publish,
         probation=ports.host(Probation),
+        positions=ports.host(ResumePositions),
+        on_loss=partial(ports.host(LossRegister).add, ReceiverKind.DESTINATION),
     )

@@ -43,13 +43,7 @@ rolling back a change:
   documents accepted during probation, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/documents/test_documents_after_changes.py]}
   documents that a wrong route sent to no destination: {status: done, proof: [tests/features/documents/test_rollback.py]}
   a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
-  documents that a removed destination accepted or rejected during probation:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "After a rollback, documents that were accepted or rejected during probation by a destination that no longer exists are not sent to the restored one. The log or health lists them."
-    remedy: "[Resend them](../hospitals/document-resending.md) if the two destinations are different receivers."
-    why: "it may be the same receiver, so an operator must decide"
+  documents that a removed destination accepted or rejected during probation are listed as a loss: {status: done, how: "it may be the same receiver, so an operator decides whether to resend them", proof: [tests/features/documents/test_rollback.py::test_documents_delivered_to_a_removed_destination_are_not_resent]}
   values in a moved journal:
     status: todo
     kind: defect

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import Final
 
 import msgspec
@@ -37,6 +38,8 @@ class CurrentState:
         self._hub: Final = hub
         self._streams: dict[tuple[str, Priority], _StreamState] = {}
         self._requests: dict[str, list[tuple[Delivery, _StreamState]]] = {}  # by uplink
+        self._lost_events: Final[dict[str, int]] = {}  # by uplink: `before_ns` of `restore_events`
+        self._event_pauses: Final[defaultdict[str, ResendPause]] = defaultdict(ResendPause)
 
     def follow_configuration(self) -> None:
         """Request a resend for each rule that now has another receiver."""
@@ -66,6 +69,35 @@ class CurrentState:
             if state is not None and not state.is_requested and _keeps_last_values(delivery):
                 self._request(delivery, state)
 
+    def has_retained_events(self, uplink: str) -> bool:
+        """Return whether an uplink's broker should have retained values of messages from this run."""
+        return bool(self._retaining_events(uplink))
+
+    def restore_events(self, uplink: str, before_ns: int) -> None:
+        """Request a resend of those values, if they arrived before a monotonic time."""
+        self._lost_events[uplink] = before_ns
+
+    def _retaining_events(self, uplink: str) -> list[Delivery]:
+        return [
+            delivery
+            for delivery in self._deliveries.for_consumer(uplink)
+            if (state := self._streams.get((delivery.stream.name, delivery.lane))) is not None
+            and delivery.outbox.counts.delivered > state.delivered_before
+            and not state.has_moved  # the new broker gets them anyway
+            and (rule := delivery.kept.rule) is not None
+            and rule.model.retain
+            and self._hub.has_events(delivery.stream)
+        ]
+
+    def _send_events(self, uplink: str, now_ns: int) -> None:
+        deliveries, pause = self._retaining_events(uplink), self._event_pauses[uplink]
+        must_wait = any(delivery.outbox.is_paused or delivery.outbox.has_backlog for delivery in deliveries)
+        if now_ns >= pause.not_before_ns and not must_wait:
+            pause.start(now_ns)
+            before_ns = self._lost_events.pop(uplink)
+            for delivery in deliveries:
+                self._hub.restore_events(delivery.stream, before_ns)
+
     def _request(self, delivery: Delivery, state: _StreamState) -> None:
         if delivery.outbox.counts.delivered > state.delivered_before:  # otherwise the backlog has them all
             state.is_requested = True
@@ -73,11 +105,14 @@ class CurrentState:
 
     def cancel(self, uplink: str) -> None:
         """Discard the requests of an uplink."""
+        self._lost_events.pop(uplink, None)
         for _, state in self._requests.pop(uplink, ()):
             state.is_requested = state.has_moved = False
 
     def send_due(self, uplink: str, now_ns: int) -> None:
         """Resend for a connected uplink. Each rule waits for its backlog, so resends never accumulate."""
+        if uplink in self._lost_events and not self._hub.is_blocked():
+            self._send_events(uplink, now_ns)
         requests = self._requests.get(uplink)
         if not requests or self._hub.is_blocked():
             return

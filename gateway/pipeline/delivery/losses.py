@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.formatting import rfc3339
-from gateway.core.health.accounting import DataLoss, DataLosses, DropReason, ReceiverKind
+from gateway.core.health.accounting import DataLoss, DropReason, ReceiverKind
 from gateway.core.service import MonitoredPart, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.atomic_file import AtomicFile
@@ -37,6 +37,18 @@ REPEAT_NS: Final = 60 * NS_PER_S  # interval at which a continuing loss is logge
 _UNAUDITED_MAX: Final = 100  # acknowledgements that wait for disk space; further ones are rejected
 _NAMED_LOSSES: Final = 3  # losses that the warning describes
 _Key: TypeAlias = tuple[ReceiverKind, str, DropReason]
+
+
+class _Saved(msgspec.Struct, frozen=True):
+    losses: tuple[DataLoss, ...] = ()
+    further: tuple[DataLoss, ...] = ()  # release 0.6.0 could not read the file with these among `losses`
+
+    @classmethod
+    def of(cls, losses: Sequence[DataLoss]) -> _Saved:
+        """Return the content of the file."""
+        new = ReceiverKind.UPLINK, ReceiverKind.DESTINATION, DropReason.INTERRUPTED, DropReason.ROLLED_BACK
+        further = tuple(loss for loss in losses if loss.kind in new or loss.reason in new)
+        return cls(tuple(loss for loss in losses if loss not in further), further)
 
 
 class LossRegister(MonitoredPart):
@@ -75,7 +87,8 @@ class LossRegister(MonitoredPart):
         self._read_error = ""
         self._saved: tuple[DataLoss, ...] | None = None
         try:
-            self._saved = self._file.read_json(DataLosses, default=DataLosses()).losses
+            saved = self._file.read_json(_Saved, default=_Saved())
+            self._saved = tuple(sorted(saved.losses + saved.further, key=lambda loss: loss.first))
         except StorageError as error:
             _log.error("cannot read the unacknowledged data losses", extra={"reason": str(error)})
             self._read_error = f"earlier losses are unknown: {error}"
@@ -245,7 +258,7 @@ class LossRegister(MonitoredPart):
 
     def _write(self, losses: tuple[DataLoss, ...]) -> tuple[DataLoss, ...]:
         try:
-            self._file.write(msgspec.json.encode(DataLosses(losses)))
+            self._file.write(msgspec.json.encode(_Saved.of(losses)))
         except StorageError:
             self._marks.add(loss for loss in losses if loss not in (self._saved or ()))
             raise

@@ -175,6 +175,9 @@ class Hub:
         self.needs_scan = reports.needs_scan
         self.report_state = reports.report_state
         self.resend = reports.resend
+        self.has_events = reports.has_events
+        self.restore_events = reports.restore_events
+        self.unfinished_rows = reports.unfinished_rows
         self.resend_points = reports.resend_points
         self.repeat_in_history = reports.repeat_in_history
         self.throttle = reports.throttle

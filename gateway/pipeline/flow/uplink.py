@@ -219,6 +219,10 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     report_takeover: Callable[[], None] = lambda: None  # see `TakeoverSigns`
     # signals that the receiver may have lost the last values; call it before sending on that connection
     receiver_may_be_empty: Callable[[], None] = lambda: None
+    # That call omits the values of messages. These ask whether the broker should retain any, and resend
+    # those that arrived before a monotonic time.
+    has_retained_events: Callable[[], bool] = lambda: False
+    restore_events: Callable[[int], None] = lambda _before_ns: None
 
 
 @runtime_checkable

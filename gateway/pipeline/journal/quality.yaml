@@ -115,12 +115,7 @@ served addresses:
     remedy: "Run `gateway addresses pin` before you edit, or [answer](../operate/changes.md#reused-names) before you reload or start."
 
 records and rows:
-  the row of a long scan after a crash:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A scan that takes more than 2 s has no table row if the gateway crashes before it ends. This applies to all polling drivers, and the status names the devices at risk."
-    remedy: "Keep a history, or add a rule without `table`: both get the parts of the scan. Use a [record with a handshake](../send/records.md#the-handshake) for rows that must not be lost."
+  the row of a long scan that a crash interrupts is listed as a loss: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_the_row_of_a_scan_that_a_crash_interrupts_is_listed]}
   a record's handshake pauses at an acknowledgement that no gateway wrote: {status: done, proof: &downloads [tests/runtime/test_record_downloads.py]}
   a reinitialised block makes no record: {status: done, proof: *downloads}
   a record's handshake notices every download that moves its tags:
@@ -137,12 +132,7 @@ records and rows:
     why: "only a new message may cause a write"
   a waiting record that a crash may repeat is marked: {status: done, proof: [tests/simulation/gateway/test_message_records.py::test_a_silent_device_stalls_no_message_and_waiting_records_survive_a_kill]}
   a birth and its history give one row in a table: {status: done, proof: [tests/pipeline/flow/test_rows_of_messages.py::test_a_birth_stands_for_one_message_of_the_history]}
-  a birth and its history never give two records:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A Sparkplug birth and the history that follows it can give two unmarked records for one event, with `on: rise`, if the record's other metrics changed before the birth."
-    remedy: "Use a counter with `on: change`."
+  a second record from the history after a birth is marked: {status: done, how: "with `on: rise`, the outage's earlier rises are marked too", proof: [tests/simulation/gateway/test_message_records.py::test_a_historical_rise_that_may_have_a_record_from_the_birth_is_marked]}
   a record from messages is healthy while its device is idle: {status: todo, kind: defect, why: "after a lost connection or stale_after it is degraded until the next message"}
   a cycle whose handshake is interrupted is recorded once, or its repeat is marked:
     status: done

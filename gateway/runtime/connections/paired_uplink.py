@@ -41,6 +41,15 @@ class PassesReplies(Protocol):
         ...
 
 
+@runtime_checkable
+class AbandonsReplies(Protocol):
+    """An uplink whose responses to commands end with it, because its session moves to the partner."""
+
+    def abandon_replies(self, on_lost: Callable[[int], None]) -> None:
+        """Report the number of unconfirmed responses, and each later one."""
+        ...
+
+
 class PairedUplink:
     """Opens an uplink only when the duty allows it, and takes back live records that may be outdated.
 
@@ -54,13 +63,18 @@ class PairedUplink:
         gate: OutputGate,
         needs: Output | None,
         reset: Callable[[], None],
+        on_lost: Callable[[int], None],
     ) -> None:
-        """Without `needs`, the uplink stays connected. `reset()` takes back its rejected messages."""
+        """Without `needs`, the uplink stays connected. `reset()` takes back its rejected messages.
+
+        `on_lost(count)` lists responses to commands as lost.
+        """
         self.generation = 0  # increases whenever the uplink is replaced
         self._create: Final = create
         self._gate: Final = gate
         self._needs: Final = needs
         self._reset: Final = reset
+        self._on_lost: Final = on_lost
         self._displacement: Final = Displacement(gate)
         self._uplink = create()
         self._feed: UplinkFeed
@@ -96,6 +110,8 @@ class PairedUplink:
             previous, self._uplink = self._uplink, self._create()
             if implements(previous, PassesReplies):
                 previous.pass_replies_to(self._uplink)
+            elif implements(previous, AbandonsReplies):
+                previous.abandon_replies(self._on_lost)
             self._uplink.connect(self._feed)
 
     async def _until_replacement(self) -> None:

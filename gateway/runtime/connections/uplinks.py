@@ -18,6 +18,7 @@ from gateway.core.alarms import RepeatsAlarms, ReportedAlarms
 from gateway.core.bounded import QueueLevel
 from gateway.core.contracts.abilities import implements
 from gateway.core.errors import LinkError, StorageError
+from gateway.core.health.accounting import DropReason, ReceiverKind
 from gateway.core.health.components import Component
 from gateway.core.health.metrics import MetricFamily
 from gateway.core.pair.duty import Output, OutputGate
@@ -189,7 +190,12 @@ class Uplinks(FlowService[CompiledSite]):
             self._refused.attach(spec.name, uplink.wake)
 
         needs = Output.SESSION if pair.side is None else needs
-        uplink = PairedUplink(create, gate=self._ports.host(OutputGate), needs=needs, reset=reset)
+        on_lost = partial(
+            self._deliveries.ledger.losses.add, ReceiverKind.UPLINK, spec.name, DropReason.INTERRUPTED
+        )
+        uplink = PairedUplink(
+            create, gate=self._ports.host(OutputGate), needs=needs, reset=reset, on_lost=on_lost
+        )
         return uplink
 
     @property
@@ -318,6 +324,8 @@ class Uplinks(FlowService[CompiledSite]):
             caught_up=partial(self._deliveries.caught_up, name),
             tell_again=partial(self._deliveries.republish_for_home_assistant, name),
             receiver_may_be_empty=partial(self._receiver_may_be_empty, name),
+            has_retained_events=partial(self._current_state.has_retained_events, name),
+            restore_events=partial(self._current_state.restore_events, name),
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
             listeners=self._deliveries.listeners.of(self._deliveries.consumers.key(name)),

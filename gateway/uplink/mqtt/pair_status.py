@@ -101,10 +101,7 @@ class PairedMqttUplink(MqttUplink):
         """As `PassesReplies.pass_replies_to`."""
         assert isinstance(successor, MqttUplink)
         self._successor = successor
-        for token, first, topic, _, payload, _ in self.session.unfinished():
-            if token is None and not first & 1:  # the other messages without a token are retained
-                successor.reply(topic, payload, qos=first >> 1 & 3)
-        for topic, payload, qos in self._messages.replies:
+        for topic, payload, qos in self._unconfirmed_replies():
             successor.reply(topic, payload, qos=qos)
 
     def reply(self, topic: bytes, payload: bytes, *, qos: int, connection: int = 0) -> None:

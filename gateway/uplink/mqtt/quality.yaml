@@ -85,12 +85,7 @@ faults:
     when: "With `full: thin`, if the gateway restarts or reloads the uplink during an outage, a value that was sent but not acknowledged when the outage began can arrive and still be counted as `missing`."
     remedy: "Treat the first count of such an outage as an upper limit."
   a backlog with retain drains within the limit of aws iot core: {status: done, proof: [tests/uplink/mqtt/test_retain_pacing.py], how: "with a model of its quota"}
-  the newest value is retained at aws iot core after a crash:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "With `retain` and AWS IoT Core, a value that follows another within a second is retained later. If the gateway crashes first, or stops while it is disconnected or busy with a backlog, a topic whose values come from messages keeps the older one until its next message."
-    remedy: "Check the time in a retained message."
+  the newest value is retained at aws iot core after a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_paced_value_is_retained_after_a_crash]}
   "killed broker, broken network path: no loss, duplicates counted": {status: done, proof: [tests/system/publishing/test_delivery.py]}
   reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/system/publishing/test_outage.py]}
   a rejected or oversized message stays on disk and is retried: {status: done, proof: [tests/uplink/mqtt/test_rejected_messages.py, tests/system/publishing/test_rejected.py]}
@@ -99,12 +94,14 @@ faults:
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
   rejected documents are retried automatically: {status: todo, kind: not-planned, why: "they are dead-lettered in their own queue until an operator runs `gateway documents retry`"}
   rejected messages of a removed uplink can be sent through another uplink: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
-  retained values are resent only if the broker has lost them:
+  retained values of messages are restored unless the broker is known to have them: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_retained_message_is_restored_unless_the_broker_is_known_to_have_it]}
+  retained values are restored without a reconnect, and those of messages from before a restart:
     status: todo
     kind: defect
     risk: lost
-    when: "If a broker loses its retained messages, the gateway restores them only after a reconnect, and never those whose values came from messages. Connected subscribers get the others again after each reconnect."
+    when: "If a broker loses its retained messages, the gateway restores them only after a reconnect. The topic of a record, or of a tag whose last message came before the gateway's start, stays empty until its next value. Connected subscribers get polled values again after each reconnect."
     remedy: "Turn on the broker's persistence. Do not set `retain` if subscribers act on each message."
+    why: "such a tag has no value in the gateway either"
   rejected messages are resent to a corrected topic: {status: todo, kind: not-planned, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
   a record that cannot be encoded is skipped and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
   rejected credentials are logged once, and reading continues: {status: done, proof: [tests/system/publishing/test_outage.py]}

@@ -150,7 +150,7 @@ class RecordSender:
             waiting, qos=qos, retain=retain, token=(entry, route.rule), size_bytes_max=room_bytes
         )
         if pacer is not None and count:
-            pacer.record_sent(*waiting[0], is_retained=retain)
+            pacer.record_sent(*waiting[0], (entry, route.rule), is_retained=retain)
         if store is not None:
             for topic, _ in waiting[:count]:
                 store.count_sent(topic)

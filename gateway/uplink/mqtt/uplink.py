@@ -42,6 +42,7 @@ from gateway.uplink.mqtt.record_sender import RecordSender
 from gateway.uplink.mqtt.rejections import InternalRetry, RejectionHandler
 from gateway.uplink.mqtt.retain_pacer import RetainPacer
 from gateway.uplink.mqtt.retained import RetainedTopics
+from gateway.uplink.mqtt.retained_check import RetainedCheck
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.value_sender import GATHERED_MIN, ValueSender
 from gateway.uplink.rate_limiter import RateLimiter
@@ -134,7 +135,10 @@ class MqttUplink:
         )
         self._retained: Final = settings.retained
         self._announcing: Final = settings.announcing
-        self._subscriptions: Final = Subscriptions(name, session, settings.filters_max)
+        self._retained_check: Final = RetainedCheck(status.topic.decode(), clock.monotonic_ns())
+        optional = () if ports is None else (status.topic.decode(),)
+        self._subscriptions: Final = Subscriptions(name, session, settings.filters_max, optional=optional)
+        self._on_lost_replies: Callable[[int], None] | None = None
         self._feed: Final = DeliveryQueue()
         pacer = RetainPacer(settings.retain_interval_ns, clock) if settings.retain_interval_ns else None
         self._records: Final = RecordSender(
@@ -295,6 +299,9 @@ class MqttUplink:
         `connection` is the value of `connections` when the command arrived. The response to a direct method
         is dropped once that connection has ended, because the next one may reuse its request id.
         """
+        if self._on_lost_replies is not None:
+            self._on_lost_replies(1)
+            return
         if topic.startswith(METHOD_RESPONSES) and not (self._is_connected and connection == self.connections):
             self.counters.replies_dropped += 1
             return
@@ -302,6 +309,20 @@ class MqttUplink:
             self.counters.replies_dropped += 1
         self._messages.replies.append((topic, payload, qos))
         self.flush_soon()
+
+    def abandon_replies(self, on_lost: Callable[[int], None]) -> None:
+        """As `AbandonsReplies.abandon_replies`."""
+        self._on_lost_replies = on_lost
+        if replies := self._unconfirmed_replies():
+            on_lost(len(replies))
+
+    def _unconfirmed_replies(self) -> list[tuple[bytes, bytes, int]]:
+        sent = [
+            (topic, payload, first >> 1 & 3)
+            for token, first, topic, _, payload, _ in self.session.unfinished()
+            if token is None and not first & 1  # the other messages without a token are retained
+        ]
+        return [*sent, *self._messages.replies]
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
         """Publish a document. Return None once it is acknowledged, or the reason for its rejection."""
@@ -347,6 +368,8 @@ class MqttUplink:
         is_explained = self._is_connected and self._rejections.lost(cause)
         self._documents.link_down(reason, cause, self.session)
         self._monitor.lost(cause, is_explained=is_explained, has_forbidden=self._hangups.has_identified_cause)
+        if self._is_connected:
+            self._retained_check.link_down(self._clock.monotonic_ns())
         self._is_connected = False
         self._feed.offline()
         for reply in [reply for reply in self._messages.replies if reply[0].startswith(METHOD_RESPONSES)]:
@@ -371,7 +394,7 @@ class MqttUplink:
             self.endpoint.gather(GATHER_READING_S)
 
     def _on_message(self, message: Message) -> None:
-        if self._announcements.handle_message(message):
+        if self._retained_check.handle_message(message) or self._announcements.handle_message(message):
             self.session.acknowledge(message)
             return
         self.counters.commands += 1
@@ -425,8 +448,12 @@ class MqttUplink:
             self._ports.receiver_may_be_empty()
         now_ns = self._clock.monotonic_ns()
         self._hangups.on_connected(now_ns)
+        has_values = self._ports is not None and self._ports.has_retained_events()
+        own = self._retained_check.start(now_ns, has_values=has_values)
         self._subscriptions.on_connected(
-            self._adapt_subscriptions((*self._command_subscriptions, *self._announcements.subscriptions())),
+            self._adapt_subscriptions(
+                (*own, *self._command_subscriptions, *self._announcements.subscriptions())
+            ),
             now_ns,
             defer=True,
         )
@@ -481,6 +508,9 @@ class MqttUplink:
             self.endpoint.drop("too many unacknowledged messages: reconnecting")
             return False
         self._hangups.check(now_ns)
+        if self._ports is not None:
+            is_subscribing = self._subscriptions.is_pending
+            self._retained_check.check(now_ns, self._ports.restore_events, is_subscribing=is_subscribing)
         self._set_minimum_qos()
         if self.session.state is State.CONNECTED and not self._messages.must_wait:
             self._rejections.retry_internal(self._messages.publish, now_ns)

@@ -14,6 +14,7 @@ from gateway.uplink.mqtt.flow import FlowControl
 from gateway.uplink.mqtt.hangups import Hangups
 from gateway.uplink.mqtt.message_sender import GATHER_NS, MessageSender
 from gateway.uplink.mqtt.record_sender import RecordSender
+from gateway.uplink.mqtt.retain_pacer import Token
 from gateway.uplink.send_scheduler import SendScheduler
 
 GATHERED_MIN: Final = 32  # messages in flight from which acknowledgements are read in batches
@@ -68,23 +69,25 @@ class ValueSender:
 
     def send_due(self, now_ns: int) -> None:
         """Send the status, replies and other single messages, then alarms, retransmissions and values."""
+        if (pacer := self._records.pacer) is not None:
+            pacer.finish_records()
         # If messages from the last connection fill the window, only resending them frees slots for replies.
         may_send = self._messages.send_due(now_ns) or (self._session.waiting and not self._session.quota)
         if not may_send or self._messages.must_wait:
             return
         if not self.is_drained or self._session.waiting or self._stored:
             self._send_waiting(now_ns)
-        pacer = self._records.pacer
         due_ns = None if pacer is None else pacer.send_due(self._retain)
         if due_ns is not None and self.is_drained and not self._session.waiting:  # no earlier time is set
             self._later(due_ns)
 
-    def _retain(self, topic: bytes, payload: bytes) -> bool:
+    def _retain(self, topic: bytes, payload: bytes, token: Token) -> bool:
         """Repeat a value as a retained message, unless its rule is gone. Return False if it must wait."""
         if not self._records.is_retained(topic):
+            token[0].waiting -= 1
             return True
         return not self._session.waiting and self._messages.publish_paced(
-            topic, payload, qos=1, retain=True, token=None
+            topic, payload, qos=1, retain=True, token=token
         )
 
     def _send_waiting(self, now_ns: int) -> None:

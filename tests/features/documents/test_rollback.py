@@ -268,8 +268,11 @@ def test_documents_delivered_to_a_removed_destination_are_not_resent(
         await site.accept(b"1")
         await site.deliver()
         site.record.roll_back("nobody confirmed it")
+        losses = []
+        site.service.on_loss = lambda name, reason, records: losses.append((name, reason.value, records))
         await site.reload({"lab": "text"})
         assert await site.finish() == {}
+        assert losses == [("lab", "rolled_back", 1)]
 
     asyncio.run(main())
     assert any(

@@ -16,6 +16,7 @@ from gateway.core.command import Outcome, RejectionCause
 from gateway.features.redundancy.commands import receipts
 from gateway.features.redundancy.role.lease import ROLE_KEY
 from gateway.pipeline.bridges.bridges import Bridges
+from gateway.uplink.mqtt.compiled import CompiledMqtt
 from tests.features.redundancy.command_rig import CommandRig, command_site
 from tests.features.redundancy.rig import BROKER, PLC
 from tests.support.declared_limits import reaches
@@ -47,6 +48,33 @@ def test_a_copy_that_an_unbroken_connection_delays_is_not_executed(tmp_path, is_
             await asyncio.sleep(2)
             assert rig.written() == [(1, 1)]
             assert await rig.outcome(1) == "sent"
+
+    run(main())
+
+
+def test_a_response_that_a_moving_session_leaves_behind_is_listed(tmp_path, monkeypatch):
+    monkeypatch.setattr(CompiledMqtt, "is_exclusive", lambda _: True)  # as at a cloud service
+
+    async def losses(member):
+        status = (await member.request("GET", "/v1/status")).json()
+        return [(loss["kind"], loss["name"], loss["reason"]) for loss in status.get("losses", ())]
+
+    async def main():
+        async with CommandRig(tmp_path, command_site(publish=[])) as rig:
+            await rig.lead(3)
+            await asyncio.sleep(4)
+            assert await rig.outcome(1) == "sent"
+            await rig.switch()
+            await asyncio.sleep(10)
+            assert await losses(rig[1]) == []
+            rig.responds_to_writes = False
+            rig.send(2)
+            await rig.until(lambda: len(rig.written()) == 2)
+            rig.cut(2, BROKER)
+            await asyncio.sleep(15)
+            await rig.switch()
+            await asyncio.sleep(10)
+            assert await losses(rig[2]) == [("uplink", "cloud", "interrupted")]
 
     run(main())
 

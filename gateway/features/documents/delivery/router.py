@@ -20,6 +20,7 @@ from gateway.core.contracts.document_transport import SizedChunks
 from gateway.core.documents.document import Document
 from gateway.core.documents.document_envelope import NO_ENVELOPE, sender_envelope
 from gateway.core.errors import InvariantError, StorageError, StorageFull
+from gateway.core.health.accounting import OnLoss, ignore_loss
 from gateway.disk.database import storage_errors
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
@@ -84,6 +85,7 @@ class DocumentService:
     ) -> None:
         """`journal` is the directory of the gateway's journal."""
         self.trail: Final = trail or DocumentTrail()
+        self.on_loss: OnLoss = ignore_loss  # for a document that a destination lacks, without a dead letter
         self.responses: Final = ResponseStore(journal / DOCUMENTS)
         self.rejected: Final = RejectedStore(journal / DOCUMENTS)
         self.versions: Final = VersionIndex(journal / DOCUMENTS)

@@ -9,6 +9,7 @@ from itertools import takewhile
 from typing import Final
 
 from gateway.core.errors import StorageFull
+from gateway.core.health.accounting import DropReason
 from gateway.disk.record import Position
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.delivery.sender import wait_committed
@@ -90,6 +91,8 @@ class Rerouting:
                         "document not rerouted after the rollback: a removed destination already has it",
                         extra={"removed": ", ".join(removed), "to_send_it": "; ".join(commands)},
                     )
+                    for name in names:
+                        self._service.on_loss(name, DropReason.ROLLED_BACK, 1)
                     continue
                 for name in names:
                     entries.setdefault(name, []).append(entry_of(stored))

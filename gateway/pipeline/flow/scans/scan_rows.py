@@ -19,6 +19,22 @@ from gateway.pipeline.flow.reporting.scan_parts import merge_part, unread_scan
 PARTS_STREAM: Final = "history-parts"  # cannot clash with publish rule streams, whose names contain spaces
 
 
+class UnfinishedRows:
+    """The reporters that have a part of a scan in memory."""
+
+    def __init__(self) -> None:
+        self.streams: Final[dict[RowReporter, str]] = {}
+        self.on_change: Callable[[], None] = lambda: None
+
+    def update(self, stream: str, reporter: RowReporter) -> None:
+        """Note that a reporter has begun or ended a row."""
+        if reporter.is_unfinished:
+            self.streams[reporter] = stream
+        else:
+            self.streams.pop(reporter, None)
+        self.on_change()
+
+
 class RowReporter(Reporter):
     """Reports a scan in parts when it ends, with the time of the first value. A named read makes no row."""
 
@@ -31,6 +47,7 @@ class RowReporter(Reporter):
         "emit",
         "has_long_scans",
         "is_polled",
+        "on_change",
     )
 
     def __init__(self, layout: Layout, *, policy: ReportPolicy, columns: tuple[int, ...] | None) -> None:
@@ -44,6 +61,12 @@ class RowReporter(Reporter):
         # The hub sets these. A calculated layout is not polled: its tags keep their values between scans.
         self.is_polled: Callable[[Layout], bool] = lambda _layout: False
         self.emit: Callable[[Batch], object] = lambda _row: None
+        self.on_change: Callable[[], None] = lambda: None  # of `is_unfinished`
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether a scan has begun whose row is not reported yet."""
+        return self._first is not None
 
     def continue_scan(self, reporters: Iterable[object], now_ns: int, *, has_had_parts: bool) -> None:
         """Take over the scan in progress from the layout's reporters of the previous configuration."""
@@ -75,6 +98,7 @@ class RowReporter(Reporter):
                 self._restart(now_ns)
             if rows and self._first is None:
                 self._first = batch
+                self.on_change()
             self._read.update(rows)
             self._parts.append(batch)
             self.has_long_scans = True
@@ -92,6 +116,7 @@ class RowReporter(Reporter):
     def _forget_scan(self) -> None:
         self._first, self._read = None, set()
         self._parts.clear()
+        self.on_change()
 
     def _end_scan(self, now_ns: int, *, is_abandoned: bool = False) -> Batch | None:
         first, unread = self._first, tuple(self._index_of.keys() - self._read)

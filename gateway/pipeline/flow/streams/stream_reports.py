@@ -14,6 +14,7 @@ from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
+from gateway.core.quality import as_possible_repeat
 from gateway.pipeline.flow.reporting.batch_rows import split_by_read_time
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
 from gateway.pipeline.flow.reporting.event_deadbands import EventDeadbands
@@ -24,7 +25,7 @@ from gateway.pipeline.flow.reporting.report import (
     ReportOn,
     ReportPolicy,
 )
-from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM, PartReporter, RowReporter
+from gateway.pipeline.flow.scans.scan_rows import PARTS_STREAM, PartReporter, RowReporter, UnfinishedRows
 from gateway.pipeline.flow.scans.scan_throttle import ScanThrottle
 from gateway.pipeline.flow.streams.ended_recording import Feeds, end_marks, is_recorded
 from gateway.pipeline.flow.streams.messages import Message, MessageObservers, MessageRows
@@ -86,6 +87,7 @@ class StreamReports:
         self.feeds: dict[Layout, tuple[ReportStream, ...]] = {}
         self._feeds_by_stream: dict[str, list[tuple[Layout, ReportStream]]] = {}
         self.heap: list[tuple[int, int, ReportStream]] = []
+        self.unfinished_rows: Final = UnfinishedRows()
         self._pushes = 0
         self._history = ""
         self._repetitions = Repetitions()
@@ -99,6 +101,8 @@ class StreamReports:
             (feed.name, feed.lane, layout): feed for layout, old in self.feeds.items() for feed in old
         }
         feeds: dict[Layout, list[ReportStream]] = {}
+        self.unfinished_rows.streams.clear()
+        self.unfinished_rows.on_change()
         for stream, outboxes in streams:
             for layout, columns in stream.columns.items():
                 before = previous.get((stream.name, stream.lane, layout))
@@ -177,6 +181,9 @@ class StreamReports:
             has_had_parts = layout in self._hub.read_in_parts
             rows.continue_scan(previous, self._clock.monotonic_ns(), has_had_parts=has_had_parts)
         rows.emit, rows.is_polled = partial(self._sequencer.emit, feed), self._is_polled
+        if feed.lane in {Priority.NORMAL, Priority.ALARM} and not feed.is_held:  # otherwise none is durable
+            rows.on_change = partial(self.unfinished_rows.update, feed.name, rows)
+            rows.on_change()
 
     def _is_polled(self, layout: Layout) -> bool:
         return self._hub.staleness.covers(layout)
@@ -282,6 +289,32 @@ class StreamReports:
                 self._sequencer.emit(feed, batch)
             if reporter.deadline_ns < feed.scheduled_ns:
                 self._schedule(feed)
+
+    def has_events(self, stream: Stream) -> bool:
+        """Return whether a stream has values of messages, or results that are calculated only from them."""
+        return bool(self._event_feeds(stream))
+
+    def restore_events(self, stream: Stream, before_ns: int) -> None:
+        """Resend the last of these values, as possible repeats, if they arrived before a monotonic time."""
+        for layout, feed in self._event_feeds(stream):
+            for batch in self._batches_from_image(layout, feed.reporter.columns):
+                if batch.monotonic_ns < before_ns and any(value is not None for value in batch.values):
+                    batch.is_copy = True
+                    batch.quality = tuple(
+                        quality if value is None or time_ns is not None else as_possible_repeat(quality)
+                        for _, value, quality, time_ns in batch.rows()
+                    )
+                    self._sequencer.emit(feed, batch)
+
+    def _event_feeds(self, stream: Stream) -> list[tuple[Layout, ReportStream]]:
+        events = self._event_layouts()
+        return [
+            (layout, feed)
+            for layout, feed in (self._feeds_by_stream.get(stream.name, ()) if events else ())
+            if feed.lane == stream.lane
+            and layout in events
+            and self._is_in_scope(layout, stream.policy, ResendScope.LAST_VALUES)
+        ]
 
     def resend_points(self, stream: Stream, names: Collection[str]) -> None:
         """Like `resend`, for the points with these names."""

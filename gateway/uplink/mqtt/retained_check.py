@@ -1,0 +1,54 @@
+"""Finds out after a reconnect whether the broker still has the retained values of messages.
+
+They may be events, so they are not repeated without need. A broker that has retained the offline status of
+the previous connection has outlived it. Any other broker may have lost them, or have an older copy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.core.clock import NS_PER_S
+from gateway.kit.mqtt.wire.events import Message
+from gateway.kit.mqtt.wire.packets import Subscription
+
+WAIT_NS: Final = 2 * NS_PER_S  # for the retained status, once the subscriptions have their responses
+
+
+class RetainedCheck:
+    """The check of one uplink. Without a status topic that it may read, the values count as lost."""
+
+    def __init__(self, status_topic: str, now_ns: int) -> None:
+        self._topic: Final = status_topic
+        self._lost_ns = now_ns  # when the previous connection ended; later values are still to be sent
+        self._is_open = False  # the check has no result yet
+        self._is_subscribed = False
+        self._since_ns = 0
+
+    def link_down(self, now_ns: int) -> None:
+        """Note the end of a connection."""
+        self._lost_ns = now_ns
+
+    def start(self, now_ns: int, *, has_values: bool) -> tuple[Subscription, ...]:
+        """Begin the check on a new connection, and return what to subscribe to before the status is sent."""
+        # After an interrupted check, the status proves nothing: that connection has replaced it.
+        self._is_subscribed = has_values and bool(self._topic) and not self._is_open
+        self._is_open, self._since_ns = has_values, now_ns
+        return (Subscription(filter=self._topic, qos=0, no_local=True),) if self._is_subscribed else ()
+
+    def handle_message(self, message: Message) -> bool:
+        """Return whether a message is the status."""
+        if not self._is_subscribed or message.topic != self._topic:
+            return False
+        if message.retain and message.payload.startswith(b'{"state":"offline"'):
+            self._is_open = False
+        return True
+
+    def check(self, now_ns: int, restore: Callable[[int], None], *, is_subscribing: bool) -> None:
+        """Call `restore(before_ns)` if the status has not arrived in time."""
+        if is_subscribing:
+            self._since_ns = now_ns
+        elif self._is_open and now_ns >= self._since_ns + WAIT_NS:
+            self._is_open = False
+            restore(self._lost_ns)
