@@ -104,11 +104,11 @@ transport:
   maps relate segments in messages with the specimen first, or OBR before ORC: {status: done, proof: [tests/drivers/hl7/test_hl7_groups.py]}
   an edit selects before it writes, adds and joins segments, splits by order and extracts files: {status: done, proof: [tests/pipeline/edit/test_edit_reference.py, tests/drivers/hl7/test_hl7_editing_segments.py, tests/features/documents/editing/test_edit_parts.py]}
   an edit joins a PDF, RTF, PNG or JPEG file that is divided among several OBX segments: {status: done, proof: [tests/drivers/hl7/test_hl7_editing_segments.py]}
-  an edit joins a divided file of another format:
-    status: todo
-    kind: defect
+  an edit joins a divided XML, HTML, DICOM or Office file: {status: done, how: "also if its pieces differ in OBX-3", proof: [tests/drivers/hl7/test_hl7_editing_segments.py]}
+  an edit joins a divided file that has no start mark:
+    status: exempt
     risk: wrong
-    when: "An edit cannot join a file other than PDF, RTF, PNG, JPEG, GIF, TIFF, BMP or ZIP that is divided over several `OBX` segments. The message is dead-lettered, unless the pieces differ in `OBX-3`: then each counts as a separate file."
+    when: "If plain text or a file of an [unknown format](../hospitals/editing.md) is divided over `OBX` segments that differ in `OBX-3`, an edit extracts each piece as a file, because nothing tells pieces from whole files."
     remedy: "Have the sender put the file into one segment."
   an edit reorders segments, or changes the delimiters: {status: todo, kind: not-planned, why: "only a map can do that"}
   a source that connects and a destination that listens, with the hl7 package as the peer and kill -9: {status: done, proof: [tests/drivers/hl7/test_hl7_reversed.py, tests/system/documents/test_mllp_reversed.py]}
@@ -148,9 +148,9 @@ stored documents:
     risk: wrong
     when: "A repeated document is delivered again if its original is not among the last 10,000 records or, after a restart, in the newest files of the journal."
     remedy: "Have the receiver ignore repeated control IDs or UIDs."
-  a replay always ends with the latest version:
-    status: todo
-    kind: defect
+  a replay ends with the latest version, or says that it may not: {status: done, how: "the command or the log names the documents", proof: [tests/features/documents/resending/test_gate.py]}
+  a replay to a receiver that ignores repeated control IDs:
+    status: exempt
     risk: wrong
-    when: "A replay can leave the receiver with an earlier version: if the later one is deleted or loses its route meanwhile, if the receiver ignores its repeated control ID, or if the gateway [cannot relate the two](../hospitals/document-resending.md#limits)."
-    remedy: "Read the command's output and the log, check the receiver, and have the sender repeat the latest version."
+    when: "If a replay sends an earlier version that is new to the receiver, and the receiver ignores the repeated control ID of the later one, it ends with the earlier version. The command names these documents."
+    remedy: "Check them at the receiver, and have the sender repeat the latest version."

@@ -27,8 +27,8 @@ _SUFFIXES: Final = {
 _START: Final = re.compile(
     rb"(?P<pdf>%PDF-)|(?P<rtf>\{\\rtf)|(?P<png>\x89PNG\r\n)|(?P<jpg>\xff\xd8\xff)"
     rb"|(?P<gif>GIF8[79]a)|(?P<tif>II[*+]\0|MM\0[*+])|(?P<bmp>BM.{4}\0{4})|(?P<zip>PK\x03\x04)"
-    rb"|(?P<other>.{128}DICM"
-    rb"|(?:\xef\xbb\xbf)?(?i:<\?xml |<!doctype |<html))",
+    rb"|(?P<ole>\xd0\xcf\x11\xe0)|(?P<dcm>.{128}DICM)"
+    rb"|(?P<markup>(?:\xef\xbb\xbf)?(?i:<\?xml |<!doctype |<html))",
     re.DOTALL,
 )
 _ENDS: Final = {"pdf": b"%%EOF", "rtf": b"}", "png": b"IEND\xaeB`\x82", "jpg": b"\xff\xd9"}
@@ -37,8 +37,12 @@ _STARTS: Final = {
     **{name: name for name in ("gif", "tif", "bmp")},
     "tiff": "tif",
     **dict.fromkeys(("zip", "docx", "xlsx", "odt"), "zip"),
+    **dict.fromkeys(("doc", "msword", "xls"), "ole"),
+    "dicom": "dcm",
 }
+_ROOT: Final = re.compile(rb"<([A-Za-z_][\w:.-]*)[^>]*?(/?)>")
 _MARGIN_BYTES: Final = 1024  # PDF readers accept this much before the start and after the end
+_PROLOG_BYTES: Final = 16_384  # the part of XML or HTML in which its first element is expected
 _NOTES: Final = frozenset({"NTE", "PRT"})
 _GROUP_DIGITS: Final = {"a": 1, "hex": 2, "base64": 4}  # the digits that can be decoded on their own
 
@@ -89,6 +93,9 @@ def _may_continue(tree: Tree, pieces: Sequence[_Piece], piece: _Piece) -> bool:
     previous = pieces[-1]
     first, second = previous.position, piece.position
     is_no_file = piece.subtype == previous.subtype and _has_start_mark(pieces[0])
+    is_no_file = is_no_file or (
+        _format_of(pieces[0]) == "markup" and not _is_closed(_joined_data(pieces[:1])[0])
+    )
     return (
         piece.encoding == previous.encoding
         and piece.subtype in {"", previous.subtype}
@@ -111,14 +118,26 @@ def _format_of(piece: _Piece) -> str:
     return (match.lastgroup or "") if match else ""
 
 
-def _join(pieces: Sequence[_Piece]) -> EmbeddedFile:
+def _is_closed(markup: bytes) -> bool:
+    """Return whether XML or HTML has the end tag of its first element."""
+    root = _ROOT.search(re.sub(rb"(?s)<!--.*?(?:-->|\Z)", b"", markup[:_PROLOG_BYTES]))
+    return root is not None and (bool(root[2]) or b"</" + root[1].lower() in markup[-_MARGIN_BYTES:].lower())
+
+
+def _joined_data(pieces: Sequence[_Piece]) -> tuple[bytes, bytes]:
+    """Return what can be decoded, and the remaining digits."""
     first, blocks, rest = pieces[0], [], b""
     for piece in pieces:  # a sender cuts either the encoded text, or the file before encoding it
         digits = rest + piece.digits
         count = len(digits) - len(digits) % _GROUP_DIGITS[first.encoding]
         blocks.append(_decode(digits[:count], first.encoding))
         rest = digits[count:]
-    data, format_ = b"".join([*blocks, _decode(rest, first.encoding)]), _format_of(first)
+    return b"".join(blocks), rest
+
+
+def _join(pieces: Sequence[_Piece]) -> EmbeddedFile:
+    first, (data, rest) = pieces[0], _joined_data(pieces)
+    data, format_ = data + _decode(rest, first.encoding), _format_of(first)
     suffix = format_ if format_ in _ENDS else _SUFFIXES.get(first.subtype, "bin")
     if (format_ in _ENDS or suffix == "pdf") and not _is_whole(data, suffix):
         raise ValueError(
@@ -126,10 +145,13 @@ def _join(pieces: Sequence[_Piece]) -> EmbeddedFile:
             "in consecutive segments with the same OBX-3"
         )
     is_one_file = data.rstrip().endswith(_ENDS[format_]) if format_ in _ENDS else _has_start_mark(first)
+    if format_ == "markup":
+        is_one_file = _is_closed(data) and not _is_closed(_joined_data(pieces[:-1] or pieces)[0])
     if len(pieces) > 1 and not is_one_file:
         raise ValueError(
             "found fields that may be several files or pieces of one, expected a different OBX-3 for each "
-            "file: only PDF, RTF, PNG and JPEG can be joined, and GIF, TIFF, BMP and ZIP with that subtype"
+            "file: only PDF, RTF, PNG, JPEG, XML and HTML can be joined, and GIF, TIFF, BMP, ZIP, DOC, XLS "
+            "and DICOM with that subtype"
         )
     return EmbeddedFile(data, f".{suffix}")
 

@@ -125,6 +125,22 @@ def test_extract_joins_a_piece_that_cannot_be_a_file_of_its_subtype(code):
     assert parts(lines, EXTRACT) == [b"II*\0\1\2", b"II*\0\3"]
 
 
+@pytest.mark.parametrize(
+    ("subtype", "file"),
+    [
+        ("XML", b"<?xml version='1.0'?><!-- <b> --><a><b/></a>"),
+        ("HTML", b"<html><p>text</p></HTML>"),
+        ("DICOM", bytes(128) + b"DICM" + bytes(8)),
+        ("MSWORD", b"\xd0\xcf\x11\xe0" + bytes(12)),
+    ],
+    ids=["xml", "html", "dicom", "doc"],
+)
+def test_extract_joins_pieces_with_different_codes(subtype, file):
+    pieces = enumerate([file[:-8], file[-8:-4], file[-4:], file])
+    lines = " ".join(f"OBX||ED|{code}||^^{subtype}^Hex^{piece.hex()}" for code, piece in pieces)
+    assert parts(lines, EXTRACT) == [file, file]
+
+
 def test_extract_decodes_each_repetition():
     assert parts(r"OBX||ED|||^^^Base64^QU\X0D0A\JD~^^^Hex^4142~^^^A^a\T\b", EXTRACT) == [
         b"ABC",
@@ -152,6 +168,7 @@ def test_extract_decodes_each_repetition():
         (SPLIT, "PID OBR OBR DG1", "which order DG1"),
         (SPLIT, "OBR ORC OBR ORC", "unknown structure"),
         (SPLIT, "ORC OBR ORC|PR OBR", "prior results"),
+        (EXTRACT, "OBX||ED|A||^^HTML^A^<html><p> OBX||ED|B||^^HTML^A^text", "several files or pieces of one"),
         (EXTRACT, "OBX||ED|||^^^Base64^QUJ", "incomplete data"),
         (EXTRACT, "OBX||ED|||^^PDF^Base64^JVBERi0xLjQK", "without its start or end"),
         (EXTRACT, "OBX||ED|R|1|^^^Hex^41 NTE OBX||ED|R|2|^^^Hex^42", "several files or pieces of one"),

@@ -143,6 +143,7 @@ class Gate:
             plan, entries = await service.finder.run(partial(self._plan, history, entries))
             self._check(plan)
             await self._record_unfinished(plan)
+            self.result.repeated |= plan.repeated
             records = read_entries(service, entries)
             while chunk := await service.finder.run(partial(next_chunk, records)):
                 for entry, stored in chunk:

@@ -62,6 +62,8 @@ class Plan:
         self.candidates: Final[dict[ResendEntry, Candidate]] = {}  # oldest first
         # the IDs that must be resent, because an earlier version is resent before them
         self.restoring: Final[set[Position]] = set()
+        # those of them that a receiver may ignore as repetitions, although the earlier version is new to it
+        self.repeated: Final[set[Position]] = set()
         self._evidence: Final = evidence
         self._reader: Final = reader.with_salt(evidence.salt)
         self._route: Final = route
@@ -99,6 +101,7 @@ class Plan:
             candidate.is_followed = bool(following)
             if self.is_sent(candidate):
                 self.restoring.update(age.id for age in following.values())
+                self.repeated.update(age.id for age in following.values() if not candidate.is_received)
             if candidate.is_received:
                 is_repeated = self.is_sent(candidate) and not candidate.is_remainder
                 (resent if is_repeated else standing).add(candidate.whole)

@@ -145,9 +145,11 @@ def _numbers(subject: Subject, owners: Iterable[Owner]) -> set[str]:
     """Return numbers of which all versions of the subject share at least one."""
     if subject.type in {SubjectType.IMAGE, SubjectType.REPORT}:
         return {subject.item}
-    if subject.order is not None:
-        return {number.value for number in (subject.order.placer, subject.order.filler) if number}
-    return {number.value for owner in owners for number in owner.patient.identifiers}
+    patients = {number.value for owner in owners for number in owner.patient.identifiers}
+    if subject.order is None:
+        return patients
+    numbers = [number.value for number in (subject.order.placer, subject.order.filler) if number]
+    return {*numbers, *(f"one number {patient}" for patient in patients if len(numbers) == 1)}
 
 
 def _slots(subject: Subject) -> Iterator[Subject]:
@@ -181,6 +183,11 @@ def _replaces(later: Subject, owners: Iterable[Owner], earlier: Subject) -> bool
         return earlier.item in {"", later.item} or (not later.item and earlier.is_correction)
     if later.order is None or earlier.order is None:  # without times too, these are separate readings
         is_same = later.order == earlier.order and (later.is_correction or bool(later.time and earlier.time))
+    elif not (later.order.placer and earlier.order.placer) and not (
+        later.order.filler and earlier.order.filler
+    ):
+        # One has only the placer number, and the other only the filler number.
+        is_same = bool(has_patients) and _may_equal(later.procedure, earlier.procedure)
     else:
         is_same = later.order.compare(earlier.order) is not Match.DIFFERENT
     is_same_procedure = _may_equal(later.procedure, earlier.procedure)

@@ -70,6 +70,7 @@ class Resent(msgspec.Struct, kw_only=True):
     added: list[Position] = []  # not selected, but queued as later versions of a selected document
     partly_current: list[Position] = []  # outdated, but the receiver lacks parts that are still current
     unreadable: set[Position] = set()  # their versions could not be compared
+    repeated: set[Position] = set()  # the receiver has them, and lacks an earlier version that is resent
     overtaken: list[Position] = []  # they arrived meanwhile, and an earlier version is queued after them
 
     def decisions(self) -> tuple[Decision, ...]:
@@ -106,6 +107,10 @@ class Resent(msgspec.Struct, kw_only=True):
                 "{count} of them partly current: see `retry --with-later-versions`",
             ),
             (self.added, "{count} added as later versions: {ids}"),
+            (
+                self.repeated,
+                "a receiver that ignores repeated messages ends with an earlier version of {ids}",
+            ),
             (self.gone, "no longer stored: {ids}"),
             (self.unreadable, "unreadable, so not compared with other versions: {ids}"),
             (self.overtaken, "earlier versions are queued after {ids}: `replay` these"),

@@ -67,6 +67,24 @@ def test_placer_and_filler_numbers_are_linked_by_a_rejected_message(play):
     play(work)
 
 
+def test_a_filler_number_alone_may_mean_the_order_with_only_a_placer_number(play):
+    async def work(lab):
+        ids = await lab.deliver(order("NW"), order("CA", "|F1"), rejects=[0])
+        assert [*(await lab.operations.retry("lab")).held] == ids[:1]
+
+    play(work)
+
+
+@pytest.mark.parametrize("rejects", [[], [0]])
+def test_a_replay_names_the_later_versions_that_a_receiver_must_not_ignore(play, rejects):
+    async def work(lab):
+        _, later = await lab.deliver(result(), result("C"), rejects=rejects)
+        text = (await lab.operations.replay("lab", DocumentQuery())).describe("lab")
+        assert text.endswith(f"ends with an earlier version of {id_text(later)}") == bool(rejects)
+
+    play(work)
+
+
 def test_a_queued_version_counts_until_it_is_rejected(play, monkeypatch):
     monkeypatch.setattr(gate, "BATCH_MAX", 1)
 
