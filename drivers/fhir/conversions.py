@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Mapping
+from itertools import pairwise
 from types import MappingProxyType
 from typing import Final
 
@@ -140,6 +141,13 @@ def joined_pdf(text: str) -> str | Absent:
     return _base64("".join(parts))
 
 
+def _pieces_note(text: str) -> str | Absent:
+    """Return a note if `|TYPE^DATA|TYPE^DATA` may be pieces: whole files of one type start alike."""
+    files = [(type_, data[:3]) for type_, _, data in (part.partition("^") for part in text.split("|")[1:])]
+    is_divided = any(first[0] == second[0] and first != second for first, second in pairwise(files))
+    return "These attachments may be the pieces of one file, in their order" if is_divided else ABSENT
+
+
 def _instant(text: str) -> str:
     """Validate an R4 "instant". A date alone, or a time without a time zone, is rejected."""
     if not _INSTANT.fullmatch(text):
@@ -179,6 +187,7 @@ CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
         "search": _search,
         "base64": _base64,
         "joined-pdf": joined_pdf,
+        "pieces-note": _pieces_note,
         "hex-as-base64": _from_hex,
         "text-as-base64": _from_text,
         "moment": _instant,

@@ -73,12 +73,12 @@ maps: # translation_maps/documents
     remedy: "Check your messages with `gateway maps NAME FILE`. `hl7-to-fhir` carries the most."
     proof:
       - tests/system/test_common_limits.py::test_the_maps_command_names_what_a_map_leaves_out
-  entries that a sender ends without saying so:
-    status: todo
-    kind: defect
+  a corrected entry without a number, and an appointment or document in two charts: {status: done, how: "the older one gets a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
+  a correction that looks like a new entry:
+    status: exempt
     risk: wrong
-    when: "An insurance, procedure or immunisation without a number stays beside its correction if that changes the plan, code or time. So does an appointment, or a document whose number has no authority, that is sent again for another patient."
-    remedy: "Have the sender end or delete the earlier entry, or correct it on the server. The next complete list ends such an insurance."
+    when: "An entry without a number stays beside its correction without a note if the two have no [identifying detail](../hospitals/fhir-charts.md#entries-in-doubt) in common, or if it is an immunisation without `RXA-21` `U`. So does an appointment or document that is sent for another patient with another time and text."
+    remedy: "Have the sender number its entries, or end the earlier one."
   "lists after a change of the patient number, deletions after a merge, signed addenda, and a PDF in parts": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   "no status that no message gave: bookings, cancelled visits, the diagnosis of an order, insurers": {status: done, proof: [tests/system/hospital/test_statuses.py, tests/drivers/fhir/updates/test_fhir_stays.py, tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   "a visit's status, period and beds follow from its events, in any order of arrival": {status: done, proof: [tests/system/hospital/test_visits.py, tests/system/hospital/test_visits_at_hapi.py]}
@@ -103,33 +103,16 @@ maps: # translation_maps/documents
     risk: wrong
     when: "Visits that a booking started in 0.5.0 stay in progress. Diagnoses that it took from orders stay active, and so do insurers that no later message lists."
     remedy: "[End them on the server](../operate/upgrading.md#fhir-resources)."
-  insurers of visits that overlap:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "With `complete_lists`, another visit's list cancels the insurer of an open outpatient visit."
-    remedy: "The visit's next message with `IN1` makes it active again."
-    proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py::test_a_late_list_of_an_open_stay_keeps_its_insurer]
-  allergies of a retired number:
+  insurers of visits that overlap: {status: done, how: "an open stay keeps them, and those of an open outpatient visit end with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py, tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
+  allergies of a retired number: {status: done, how: "a duplicate gets a note, and so does one that a deletion may mean", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
+  a weight that is repeated after a merge:
     status: exempt
     risk: wrong
-    when: "Without `complete_lists`, an allergen that two merged records have is active twice until ADT repeats it with the surviving number and all details of the retired entry. If their numbers in `IAM-7` differ, a deletion ends only one. A deletion that overtakes the merge must have the allergen, and the same `IAM-7` as the entry. A weight without a time that ADT repeats with the surviving number is stored twice too."
-    remedy: "Have the sender delete the other entry, or end it on the server."
-    why: "a list covers one patient number, and a deletion may only remove a duplicate"
+    when: "A weight without a time that ADT repeats after a merge is stored once for each of the two patient numbers."
+    remedy: "Have the sender state its time in `OBX-14`, or ignore the equal value."
   an older list that arrives after an empty first list: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
-  entries that are sent in several forms:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The draft of an addendum without its own number stays current if there are several drafts without `TXA-6`. A file other than a PDF in Base64 that is split over several `OBX` segments becomes several attachments."
-    remedy: "Have the sender number addenda in `TXA-12`, and send a file in one field."
-  an entry whose local code gets another text:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "An entry without a number is stored again if its code has no URI and its text changes in more than case, spacing or a plural \"s\". An `IAM` deletion with such a text leaves the allergy active."
-    remedy: "Add the code system to `documents.systems`, or have the sender number entries, as in `IAM-7`."
-    why: "the code may be a placeholder such as OTHER, and an allergy is never ended by a guess"
+  several drafts without a date, and a file in pieces that is no PDF: {status: done, how: "they stay, with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
+  an entry whose local code gets another text: {status: done, how: "the older one gets a note, because the code may be a placeholder such as OTHER", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   a feed that is sent again after 0.6.0 or earlier has applied its A42, A45 or A50: {status: todo, kind: defect, why: "the ADT messages from before that event are dead-lettered, because the visit has no list of events that shows them to be repeated"}
   late messages about some resources of an appointment: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   searching appointments on the gateway's server by actor, practitioner or location: {status: todo, kind: not-planned, why: "they are found by patient, date, status and type"}
@@ -169,21 +152,14 @@ client: # destinations and `gateway probe fhir`
   updates by id and identifier, conditional on the version that was read: {status: done, proof: *client}
   "partial updates from HL7 v2: empty fields, nulls, late messages, concurrent writers": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_updates.py]}
   nulls in single components and in fields of one NK1: {status: done, how: "dead-lettered if the stored resource does not show what they delete", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
-  nulls in PID-2, PID-4 and PV1-50:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "An HL7 null (`\"\"`) in `PID-2`, `PID-4` or `PV1-50` removes no number from the server."
-    remedy: "Delete the identifier on the server."
-    why: "a stored number does not show which field or sender it is from"
+  nulls in PID-2, PID-4 and PV1-50: {status: done, how: "the number gets a note, because it does not show which field or sender it is from", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a correction whose original is not indexed yet, after a restart or a lost response:
-    status: todo
-    kind: defect
+  a correction whose original is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, it is retried for up to 30 s", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
+  a server whose index is very slow, or also serves its conditions:
+    status: exempt
     risk: wrong
-    when: "After a restart or a lost response, a correction does not find an original that the server has not indexed yet. The original can remain `final` beside it."
-    remedy: "Use a server that indexes at once, or check the corrections from that time on the server."
-    why: "recent writes are tracked only in memory"
+    when: "If a server needs more than 30 s to index a result, a correction just after a restart does not find it. A draft that was written just before the restart can also stay beside a final result with another time. If the server's conditional creates lag too, a lost response duplicates results."
+    remedy: "Use a server that indexes identifiers at once."
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
   second numbers that an earlier release stored:
     status: exempt
@@ -227,7 +203,7 @@ client: # destinations and `gateway probe fhir`
   such an authority separates results without a lookup:
     status: exempt
     risk: wrong
-    when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if they go through a directory or a broker, or if an earlier release stored the first."
+    when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if 0.3.0 or earlier stored the first, or if they have the same `OBR-7` and a program posts them from a directory or broker."
     remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
   "versions, series, cancellations and merges in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py, tests/system/hospital/test_results_at_hapi.py]}
   duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading-earlier.md"}
@@ -262,44 +238,26 @@ client: # destinations and `gateway probe fhir`
   a date of death beside the flag for alive: {status: done, how: "dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   outdated texts of a sender that is not declared: {status: done, how: "a blank line replaces a preliminary one. Comments and addenda that may still apply are kept", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py, tests/system/hospital/test_report_versions.py]}
   "discontinued orders, addenda under the report's code, renumbered isolates, reflex tests and growing panels": {status: done, proof: [tests/drivers/fhir/results/test_fhir_withdrawals.py]}
-  an addendum that is marked as a correction:
-    status: exempt
-    risk: lost
-    when: "An addendum with the code of its report and `C` in `OBX-11` or `OBR-25` replaces the report's text if none of its lines starts with \"addendum\", or if it is longer than the report and repeats one of its lines."
-    remedy: "Set its `OBX-11` to `B` with an edit."
-  a correction and an addendum that both overtake their report:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If an addendum with the report's code and then a correction arrive before the report, the correction replaces the addendum."
-    remedy: "Have the sender repeat the addendum."
+  an addendum that is marked as a correction: {status: done, how: "it replaces the text, and keeps that in a note", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
+  a correction and an addendum that both overtake their report: {status: done, how: "an addendum without a heading is kept in a note", proof: [tests/drivers/fhir/results/test_fhir_withdrawals.py, tests/drivers/fhir/results/test_fhir_result_notes.py]}
   a changed text that is not marked as a correction:
     status: exempt
     risk: wrong
     when: "A changed final text is kept beside the stored one, even if that is the newer one and an old feed is sent again. So is a corrected report with an addendum that is no longer than the stored text, or repeats none of its lines."
     remedy: "Declare whole reports or texts for a sender that repeats them."
-  a cancellation whose sender or service is unclear:
-    status: todo
-    kind: defect
+  a cancellation whose sender or service is unclear: {status: done, how: "that of another application is dead-lettered, and the parts of a profile get a note", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
+  the placer cancels a report that an earlier release stored:
+    status: exempt
     risk: wrong
-    when: "`ORC-1` `OC` or `CR` counts as the laboratory's unless `MSH-3` is the authority of only the placer number. With `OBR-25` `X` and a filler number, it then cancels final results too. It does not reach results that were reported under another `OBR-4`, such as the parts of a profile."
-    remedy: "Set the placer's `OC` to `CA` with an edit. Have the laboratory cancel each service that it has reported."
-  a panel that does not name its organism:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A panel without `OBR-26.3` belongs to the organism that now has its number, unless a correction (`C`) of that organism arrives after the panel."
-    remedy: "Have the sender name the organism in `OBR-26.3`."
+    when: "0.6.0 and earlier did not store which application sent a report. So `ORC-1` `OC` or `CR` for such a report counts as the laboratory's, unless `MSH-3` is the authority of only the placer number."
+    remedy: "If the placer sends `OC`, set it to `CA` with an edit."
+  a panel that does not name its organism: {status: done, how: "its susceptibilities get a note if the organism may have changed", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
   preliminary values of a device under one OBR-7:
     status: exempt
     risk: lost
     when: "A final version of a report replaces all its `P` values with `OBX-18` if they had `OBR-25` `P` or `A`, an `OBX-14` other than `OBR-7`, and neither an MDC code nor that of a vital sign."
     remedy: "If they are a series, set `OBX-11` to `R` with an edit."
-  separate findings in TX or FT whose correction has no OBX-4:
-    status: exempt
-    risk: lost
-    when: "A corrected text without `OBX-4` counts as the whole text of its code, even if its sender is not declared to send whole texts. Lines or findings that it omits are withdrawn."
-    remedy: "Have the sender number separate findings in `OBX-4`, as HL7 v2 requires, or repeat them all."
+  separate findings in TX or FT whose correction has no OBX-4: {status: done, how: "they are the lines of one result, and those that it omits are kept in a note", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
   "several or late preliminary versions; corrections without the filler number, or with another OBR-26": {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   two samples with one order number, of which the first is unfinished:
     status: exempt
@@ -329,12 +287,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "If a code has one stored value, a correction with another time replaces it, even if it was meant for a point of the series that never arrives."
     remedy: "Have the sender use unique order numbers, as HL7 v2 requires, or give each point its own `OBX-4`."
-  specimens and corrected series that overtake a merge:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If results with the surviving patient number arrive before their merge, their Specimen is stored twice. A correction among them that fits several values of the retired record, and has the time of none, stays beside them."
-    remedy: "Mark the outdated resource as `entered-in-error` on the server."
+  specimens and corrected series that overtake a merge: {status: done, how: "the specimens are joined, and values that the correction may mean get a note", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
   a second service that only adds OBR-18:
     status: exempt
     risk: wrong

@@ -32,7 +32,12 @@ from drivers.fhir.rest.resources import (
 )
 from drivers.fhir.rest.responses import rejection_reason
 from drivers.fhir.rest.search_batches import BatchSupport, Searches
-from drivers.fhir.rest.transaction_updates import ConflictTimer, has_ambiguous_condition, remove_labels
+from drivers.fhir.rest.transaction_updates import (
+    ConflictTimer,
+    has_ambiguous_condition,
+    remove_labels,
+    require_indexed_originals,
+)
 from drivers.fhir.results.identity import objects
 from drivers.fhir.studies import (
     OTHER_PATIENT,
@@ -297,6 +302,7 @@ class ResourceDelivery:
             except UpdateRejectedError as error:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
+            await require_indexed_originals(completed, self._recent, self._client, self._clock)
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 if LOCATION in optional:  # it may have a ward twice
@@ -404,6 +410,7 @@ class ResourceDelivery:
             statuses += [response.status] if rejection else [status for status, _ in entry_results]
             if rejection is None:
                 self._recent.record_transaction(entries, response.body)
+                self._recent.record_first_created(entries, statuses)
         if rejection is not None:
             return rejection
         rejected = [

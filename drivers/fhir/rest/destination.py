@@ -14,7 +14,7 @@ from drivers.fhir.definitions.resource import BYTES_MAX
 from drivers.fhir.rest.chart_access import ChartAccess
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.delivery import INLINE_PARSE_BYTES_MAX, ResourceDelivery
-from drivers.fhir.rest.identity import open_identity
+from drivers.fhir.rest.identity import has_identity, open_identity
 from drivers.fhir.rest.order_keys import LinkedNumbers, targets_of
 from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.recent_writes import RecentWrites
@@ -76,7 +76,8 @@ class FhirDestination:
         ]
         self._free: Final[asyncio.LifoQueue[ResourceDelivery]] = asyncio.LifoQueue()
         self._charts: Final = ChartAccess()
-        recent, conflicts, batches = RecentWrites(), ConflictTimer(self._clock), BatchSupport()
+        self._recent: Final = RecentWrites()
+        conflicts, batches = ConflictTimer(self._clock), BatchSupport()
         for client in self._clients:
             self._free.put_nowait(
                 ResourceDelivery(
@@ -85,7 +86,7 @@ class FhirDestination:
                     overwrites=model.conflict == "overwrite",
                     clock=self._clock,
                     thread=self._thread,
-                    recent=recent,
+                    recent=self._recent,
                     conflicts=conflicts,
                     charts=self._charts,
                     batches=batches,
@@ -99,6 +100,8 @@ class FhirDestination:
         See `KeepsFiles.set_state_dir`.
         """
         self._refusals = RejectionFiles(state)
+        if has_identity(state):
+            self._recent.restarted_s = self._clock.monotonic_ns() / 1e9
         self._gateway_id = open_identity(state)
 
     def rejections(self, document: str) -> Sequence[str]:

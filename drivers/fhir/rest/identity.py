@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import uuid
 from pathlib import Path
+from typing import Final
 
 from gateway.config.permissions import describe_os_error
 from gateway.core.errors import StorageError
@@ -12,6 +13,12 @@ from gateway.disk.atomic_file import PlainFile
 from gateway.disk.filesystem import RealFileSystem
 
 _log = logging.getLogger("gateway.documents")
+_FILE: Final = "fhir/identity"
+
+
+def has_identity(state: Path) -> bool:
+    """Return whether a FHIR destination has run with this state before. Blocks."""
+    return (state / _FILE).exists()
 
 
 def open_identity(state: Path) -> uuid.UUID:
@@ -19,7 +26,7 @@ def open_identity(state: Path) -> uuid.UUID:
 
     Raises `StorageError`, because a document that is resent under another identity is stored twice.
     """
-    file = PlainFile(RealFileSystem(), state / "fhir" / "identity")
+    file = PlainFile(RealFileSystem(), state / _FILE)
     if (data := file.read()) is not None:
         try:
             return uuid.UUID(data.decode().strip())

@@ -1,7 +1,8 @@
 """Decides whether a finished text replaces the stored text with its code, or is kept beside it.
 
 A correction replaces it, and so does a text that contains it. Any other text is an addendum. The word
-"addendum" can keep a text, but never withdraws one.
+"addendum" can keep a text, but never withdraws one. A correction that drops much of a text may be an addendum
+or a single finding, so it keeps the dropped lines in a note.
 """
 
 from __future__ import annotations
@@ -25,7 +26,11 @@ from drivers.fhir.results.identity import (
 from drivers.fhir.results.lateness import added_at, is_final, is_older, reported_at, was_corrected
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.versions import classify_report, is_declared
+from drivers.fhir.updates.doubts import note_of
 
+REPLACED: Final = (
+    "This correction has replaced the following lines. If it only adds to them, they still apply:"
+)
 _HEADING: Final = re.compile(r"\W*addend(um|a)\b", re.IGNORECASE)
 _PHRASE: Final = re.compile(r"[^\W\d]\S* ")  # unlike "Positive" or "4,1 mmol/L", which are values
 
@@ -54,6 +59,15 @@ class _Text(NamedTuple):
         return any(map(_HEADING.match, self.lines))
 
     @property
+    def is_only_addendum(self) -> bool:
+        return not self.is_correction and any(map(_HEADING.match, self.lines[:1]))
+
+    @property
+    def is_prose(self) -> bool:
+        is_text = any(identifier_value(item, TEXT) for item in self.results)
+        return len(self.lines) > 1 or (is_text and any(map(_PHRASE.search, self.lines)))
+
+    @property
     def is_new_version(self) -> bool:
         return self.is_correction and not self.has_heading
 
@@ -66,11 +80,7 @@ async def match_texts(report: Group, lookup: ResultLookup, claims: Claims) -> No
     """Leave in `Group.stored` of each text the final lines that it replaces, or that have replaced it."""
     if not report.stored or report.is_reading or report.cancels_results or is_declared(report):
         return
-    by_code: dict[tuple[str, str], list[Group]] = {}
-    for group in report.observations:
-        code = identifier_value(group.resource, TEXT) or group.key
-        by_code.setdefault((code, section_of(group.resource)), []).append(group)
-    texts = list(filter(_is_finished_text, by_code.values()))
+    texts = list(filter(_is_finished_text, _by_code(report)))
     await lookup.load(
         OBSERVATION, [(KEY, item.key) for text in texts for item in text], subject=report.subject
     )
@@ -82,6 +92,30 @@ async def match_texts(report: Group, lookup: ResultLookup, claims: Claims) -> No
             claims.paths.update(path_of(line) for part in parts for line in part.results)
             _assign(text, parts)
             classify_report(report)
+
+
+def note_replaced_lines(report: Group) -> None:
+    """Set `Group.note` of each matched text, whether the correction is this message or the stored one."""
+    for text in () if report.is_reading or is_declared(report) else _by_code(report):
+        results = [line for group in text for line in (*group.stored, *group.obsolete) if is_final(line)]
+        new, stored = _stated(text), _Text(results, any(map(was_corrected, results)))
+        earlier, later = (new, stored) if text[0].is_late else (stored, new)
+        kept = [line for result in results for line in note_of(result, REPLACED).split("\n")[1:]]
+        current = set(later.lines or earlier.lines)
+        dropped = [line for line in earlier.lines if line not in current]
+        is_much = len(later.lines) < len(earlier.lines) or 2 * len(dropped) >= len(earlier.lines)
+        if later.is_revision and is_much and earlier.is_prose and all(map(is_final, earlier.results)):
+            kept += dropped
+        lines = [line for line in dict.fromkeys(kept) if line not in current]
+        text[0].note = "\n".join([REPLACED, *lines]) if lines else ""
+
+
+def _by_code(report: Group) -> list[list[Group]]:
+    by_code: dict[tuple[str, str], list[Group]] = {}
+    for group in report.observations:
+        code = identifier_value(group.resource, TEXT) or group.key
+        by_code.setdefault((code, section_of(group.resource)), []).append(group)
+    return list(by_code.values())
 
 
 def _keys(text: Sequence[Group]) -> list[tuple[str, str]]:
@@ -132,7 +166,8 @@ def _assign(text: Sequence[Group], parts: Sequence[_Text]) -> None:
         or [
             part
             for part in parts
-            if part not in newer and _replaces(new, part, is_added=part.is_added and len(parts) > 1)
+            if part not in newer
+            if _replaces(new, part, is_added=part.is_only_addendum or (part.is_added and len(parts) > 1))
         ]
     )
     if not (own or new.is_correction) and set(new.lines) <= {line for part in parts for line in part.lines}:
@@ -143,7 +178,9 @@ def _assign(text: Sequence[Group], parts: Sequence[_Text]) -> None:
     is_added = is_added and not new.is_new_version
     compared = [line for part in parts for line in part.results]
     addenda = [
-        part for part in parts if part not in own and (part.is_added or (part in newer and not is_added))
+        part
+        for part in parts
+        if part not in own and (part.is_added or part.is_only_addendum or (part in newer and not is_added))
     ]
     for group in text:
         replaced, kept = (

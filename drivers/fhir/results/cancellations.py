@@ -3,12 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Final
 
 from drivers.fhir.results.groups import CANCELLED, VOID, Group
-from drivers.fhir.results.identity import WITHDRAWN, observed_value, path_of, result_paths
+from drivers.fhir.results.identity import (
+    REPORTER,
+    SENDER,
+    WITHDRAWN,
+    identifier_value,
+    observed_value,
+    path_of,
+    result_paths,
+)
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.readings import is_in_other_report
+from drivers.fhir.results.senders import is_other_reporter
 from drivers.fhir.updates.server_state import UpdateRejectedError
+
+OTHER_APPLICATION: Final = (
+    "found results, and their cancellation (ORC-1 OC or CR) from another application (MSH-3): set ORC-1 to "
+    "CA if that is the placer, or else give both messages the same MSH-3"
+)
+
+
+def require_same_reporter(report: Group) -> None:
+    """Reject an order message that would cancel another application's results, or those if they are late."""
+    sender = next(iter(report.instruction("sender")), "")
+    is_order_message = any(member.instruction("from-filler") for member in report.members)
+    for stored in report.stored:
+        if report.cancels_results and is_order_message and not report.is_late:
+            is_doubtful = "result" in stored and is_other_reporter(sender, stored)
+        else:
+            canceller = identifier_value(stored, REPORTER) or identifier_value(stored, SENDER)
+            is_overtaken = report.is_late and stored.get("status") == CANCELLED and "result" not in stored
+            is_doubtful = is_overtaken and is_other_reporter(canceller, report.resource)
+        if is_doubtful:
+            raise UpdateRejectedError(OTHER_APPLICATION)
 
 
 async def cancel_results(report: Group, lookup: ResultLookup, claimed: Collection[str]) -> None:

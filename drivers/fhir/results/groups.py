@@ -80,6 +80,7 @@ class Group:
     is_partial: bool = False  # for a report: it omits stored results, other than addenda, that stay
     # the stored addenda that stay beside this text, and may have the identifiers that the map gives it
     addenda: list[Resource] = field(default_factory=list)
+    note: str = ""  # for the first line of a text: what its correction has dropped. See `addenda.py`
     report: Group | None = None  # the report that refers to it
     members: list[Group] = field(default_factory=list)  # for a report: its observations, specimens and order
 

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
-from drivers.fhir.results.addenda import match_texts
-from drivers.fhir.results.cancellations import cancel_results
+from drivers.fhir.results.addenda import match_texts, note_replaced_lines
+from drivers.fhir.results.cancellations import cancel_results, require_same_reporter
 from drivers.fhir.results.claims import Claims
 from drivers.fhir.results.earlier_versions import (
     are_copies,
@@ -147,6 +147,8 @@ class Matcher:
         for group in of_type[REPORT]:
             group.is_late = group.is_late or reopens_final_report(group)
             require_one_original(group)
+            require_same_reporter(group)
+            note_replaced_lines(group)
         for group in of_type[SPECIMEN]:
             group.is_late = bool(group.stored and group.report and group.report.is_late)
         for group in of_type[REPORT]:

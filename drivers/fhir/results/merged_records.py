@@ -6,13 +6,14 @@ identifiers, so that later messages under either number find the one that stays.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from itertools import chain, product
+from typing import Final, NamedTuple
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import filed_under
 from drivers.fhir.results.conclusions import with_comments_of
 from drivers.fhir.results.earlier_versions import are_copies, group_versions, is_before
-from drivers.fhir.results.groups import CANCELLED, ENDED, ORDER, REPORT, VOID
+from drivers.fhir.results.groups import CANCELLED, ENDED, OBSERVATION, ORDER, REPORT, SPECIMEN, VOID
 from drivers.fhir.results.identity import (
     KEY,
     KEY_AND_TIME,
@@ -56,12 +57,18 @@ from drivers.fhir.results.orders import has_same_procedure
 from drivers.fhir.results.organisms import link_organisms
 from drivers.fhir.results.originals import with_original
 from drivers.fhir.results.presented_forms import present_reports
+from drivers.fhir.transactions import with_references
+from drivers.fhir.updates.doubts import with_note
 from drivers.fhir.updates.merging import merge_resource, with_later_times
 from drivers.fhir.updates.pending import PendingState, with_list
 
+_CORRECTED: Final = (
+    "May be outdated: a later correction or cancellation has this code, and the time of no value."
+)
+
 
 class _Copies(NamedTuple):
-    """The reports or orders with one key."""
+    """The reports, orders or specimens with one key."""
 
     moved: list[Resource]
     own: list[Resource]  # those of the surviving patient
@@ -78,14 +85,21 @@ class _Side(NamedTuple):
 async def join_merged_records(state: PendingState) -> None:
     """Compare the reports and orders that a transaction moves with those of the surviving patient."""
     reports, orders = await _copies(REPORT, state), await _copies(ORDER, state)
+    specimens, of_joined_reports = await _copies(SPECIMEN, state), list[set[str]]()
     for copies in reports:
         for moved in copies.moved:
             if own := await _other_version(moved, copies, state):
                 await _join_reports(moved, own, state)
+                of_joined_reports.append({*targets(moved, "specimen"), *targets(own, "specimen")})
     for copies in orders:
         for moved in copies.moved:
             for own in copies.own:
                 await _join_orders(path_of(moved), path_of(own), state)
+    for copies in specimens:
+        for moved, own in product(*copies):
+            paths = {path_of(moved), path_of(own)}
+            if _has_same_time(moved, own) or any(map(paths.issubset, of_joined_reports)):
+                await _join_specimens(path_of(moved), path_of(own), state)
     if any(len(filed_under(item)) > 1 and not state.stated(key) for key, item in state.written(REPORT)):
         await link_organisms(state)
     if reports:
@@ -189,7 +203,18 @@ async def _end_replaced(side: _Side, other: _Side, state: PendingState, *, ended
         elif is_draft(result) and completed and (time := reported_at(result)) and time.is_before(completed):
             state.put(path, result, omitted_at(result, completed))
             replaced.add(path)
+        elif any(_may_correct(other.results[key], result, side) for key in rivals):
+            state.put(path, result, with_note(result, _CORRECTED, _CORRECTED))
     return replaced
+
+
+def _may_correct(rival: Resource, result: Resource, side: _Side) -> bool:
+    """Return whether a later revision has found no original, and has the time of none on this side."""
+    has_original = any(
+        _has_same_key(item, rival) and _has_same_time(item, rival) for item in side.results.values()
+    )
+    is_series = bool(identifier_value(result, READING)) or added_at(rival) is not None
+    return lacks_original(rival) and was_sent_before(result, rival) and not (has_original or is_series)
 
 
 def _replaces(rival: Resource, rival_side: _Side, result: Resource, side: _Side) -> bool:
@@ -245,6 +270,30 @@ async def _join_orders(moved_path: str, own_path: str, state: PendingState) -> N
         state.put(path_of(newer), newer, {**joined, "id": newer["id"], "status": status})
         state.put(path_of(older), older, _given_up(older))
         await _refer_to(newer, older, state)
+
+
+async def _join_specimens(moved_path: str, own_path: str, state: PendingState) -> None:
+    """Keep the retired record's specimen, because results that move later still refer to it."""
+    moved, own = await state.get(moved_path) or {}, await state.get(own_path) or {}
+    if WITHDRAWN in {moved.get("status"), own.get("status")}:
+        return
+    details = {name: value for name, value in own.items() if name not in {"meta", "text"}}
+    state.put(moved_path, moved, merge_resource(without_identity(moved), details, {}, now_s=0))
+    state.put(own_path, own, _given_up(own))
+    lookup, subject = state.lookup, targets(own, "subject")[0]
+    numbered = [item for _, item in state.written(REPORT, ORDER) if moved_path in targets(item, "specimen")]
+    paths = [address for address, _ in state.written(OBSERVATION, REPORT, ORDER)]
+    for type_ in (REPORT, ORDER):
+        await lookup.load_numbered(type_, [(subject, item) for item in numbered])
+        for stored in lookup.with_identifiers(type_, *chain.from_iterable(map(value_tokens, numbered))):
+            paths += (
+                [path_of(stored), *targets(stored, "result")]
+                if own_path in targets(stored, "specimen")
+                else []
+            )
+    for path in dict.fromkeys(paths):
+        if (resource := await state.get(path)) and own_path in targets(resource, "specimen"):
+            state.put(path, resource, with_references(resource, {own_path: moved_path}))
 
 
 async def _refer_to(order: Resource, former: Resource, state: PendingState) -> None:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.results.cancellations import OTHER_APPLICATION
 from drivers.fhir.results.groups import CANCELLED, ORDER, REPORT, VOID
 from drivers.fhir.results.identity import (
     KEY,
     PARENT,
     READING,
+    REPORTER,
     WITHDRAWN,
     first_coding,
     has_other_sender,
     has_same_code,
     identifier_value,
     is_same_time,
-    objects,
     path_of,
     targets,
     time_of,
@@ -29,10 +32,14 @@ from drivers.fhir.results.lateness import (
     was_sent_before,
 )
 from drivers.fhir.results.numbers import compare_orders, value_tokens
+from drivers.fhir.results.senders import is_other_reporter
+from drivers.fhir.updates.doubts import with_note
 from drivers.fhir.updates.event_times import EventTime
 from drivers.fhir.updates.pending import PendingState
 from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
 from gateway.core.documents.clinical_identity import Match
+
+_CANCELLED_SERVICE: Final = "May be cancelled: the laboratory has cancelled another service of this order, "
 
 
 async def follow_orders(state: PendingState) -> None:
@@ -47,7 +54,10 @@ async def follow_orders(state: PendingState) -> None:
     for order_address, order in orders.items():
         for address, report in reports.items() if (time := cancelled_at(order)) else ():
             if time and await _is_report_of(order_address, order, report, state):
-                await _cancel(address, time, state, is_announced=order_address in cancelled)
+                sender = identifier_value(order, REPORTER)
+                await _cancel(address, time, sender, state, is_announced=order_address in cancelled)
+    for order_address, order in orders.items():
+        await _note_cancelled_profile(order_address, await state.get(order_address) or order, reports, state)
     await _end_other_services(reports, state)
 
 
@@ -95,7 +105,31 @@ async def _is_report_of(address: str, order: Resource, report: Resource, state: 
     return is_numbered or address in await _orders_of(report, state)
 
 
-async def _cancel(address: str, time: EventTime, state: PendingState, *, is_announced: bool) -> None:
+async def _note_cancelled_profile(
+    address: str, order: Resource, reports: dict[str, Resource], state: PendingState
+) -> None:
+    """Mark the results of services that nobody has ordered, if the cancelled one has none of its own."""
+    time, service = reported_at(order), first_coding(order)
+    if order.get("status") != "revoked" or time is None or not service:
+        return
+    own = {key: item for key, item in reports.items() if await _is_report_of(address, order, item, state)}
+    is_cancelled = cancelled_at(order) or any(item.get("status") == CANCELLED for item in own.values())
+    if not is_cancelled or any("result" in item for item in own.values()):
+        return
+    note = f"{_CANCELLED_SERVICE}{service.get('display') or service.get('code')}."
+    for key, report in reports.items():
+        if key in own or not await _is_same_order(order, report, state):
+            continue
+        if any([reported_at(await state.get(other) or {}) for other in await _orders_of(report, state)]):
+            continue
+        for path, result in (await valid_results(report, state)).items():
+            if _precedes(path, result, time, state):
+                state.put(path, result, with_note(result, _CANCELLED_SERVICE, note))
+
+
+async def _cancel(
+    address: str, time: EventTime, sender: str, state: PendingState, *, is_announced: bool
+) -> None:
     """Cancel the unfinished results that are older than the laboratory's cancellation of their order.
 
     `is_announced` means that the cancellation is this transaction's message.
@@ -111,6 +145,8 @@ async def _cancel(address: str, time: EventTime, state: PendingState, *, is_anno
             "found a cancelled order that has final results: set OBR-25 to X and ORC-1 to OC, with OBR-3, to "
             "cancel them, or ORC-1 to OD if they stay"
         )
+    if drafts and is_other_reporter(sender, report):
+        raise UpdateRejectedError(OTHER_APPLICATION)
     is_ended = is_pending or (len(drafts) == len(results) and not is_final(report))
     is_newer = (reported := reported_at(report)) is not None and time.is_before(reported)
     for key, resource in (drafts | ({address: report} if is_ended and not is_newer else {})).items():
@@ -156,10 +192,9 @@ async def _end_other_service(address: str, final: Resource, state: PendingState)
     stated = (await valid_results(final, state)).values()
     if all(any(has_same_code(result, other) for other in stated) for result in drafts.values()):
         service = first_coding(final)
-        note = {
-            "text": "May be outdated: a later final report of this sample has this result under another "
+        note = (
+            "May be outdated: a later final report of this sample has this result under another "
             f"service, {service.get('display') or service.get('code')}."
-        }
+        )
         for key, result in drafts.items():
-            notes = [other for other in objects(result.get("note")) if other != note]
-            state.put(key, result, {**result, "note": [*notes, note]})
+            state.put(key, result, with_note(result, note, note))

@@ -33,6 +33,7 @@ from drivers.fhir.results.lateness import (
 from drivers.fhir.results.numbers import FILLER, PLACER, numbers_of, value_tokens
 from drivers.fhir.results.order_changes import valid_results
 from drivers.fhir.results.readings import PANEL_RESULTS_MAX
+from drivers.fhir.updates.doubts import note_of, with_note
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
@@ -43,6 +44,7 @@ _WORD: Final = re.compile(r"[^\W_]+")
 _SUSCEPTIBILITIES: Final = frozenset({"S", "I", "R", "MS", "VS", "NS", "SDD", "SYN-R", "SYN-S"})  # table 0078
 _PARENT_NOTE: Final = "Parent result: "  # the map writes OBR-26 after it
 _DETACHED: Final = "The parent result has changed. This result was reported for: "
+_UNNAMED: Final = "Check the organism: the panel does not name it, and it may have changed since this result."
 _OTHER_PANEL: Final = (
     "found a panel that would replace that of another organism, because OBR-26.2 does not tell them "
     "apart: give it its own number in OBR-3 and ORC-3"
@@ -87,7 +89,7 @@ async def link_organisms(state: PendingState) -> None:
             }
             if candidate.address == organisms[address]:
                 for item in members:
-                    if item not in linked and not _note(await state.get(item) or {}, _DETACHED):
+                    if item not in linked and not note_of(await state.get(item) or {}, _DETACHED):
                         linked[item] = {"reference": item}
             elif not linked.keys().isdisjoint(members):
                 is_valid = result.get("status") != WITHDRAWN
@@ -128,6 +130,23 @@ async def _follow_parents(
                 await _end([address], parent, state)
         elif organism and "id" in panel and (state.is_written(address) or state.is_written(organism)):
             await _detach_others(members, panel, organism, state)
+        if organism and not parent and (state.is_written(address) or state.is_written(organism)):
+            await _note_unnamed(members, panel, organism, state)
+
+
+async def _note_unnamed(members: list[str], panel: Resource, address: str, state: PendingState) -> None:
+    """Mark the susceptibilities of a panel without a text, if a later message may name another organism."""
+    organism = await state.get(address) or {}
+    if _parent(panel)[2] or not was_sent_before(panel, organism):
+        return
+    former = min(_names(await state.lookup.read(address) or {}, ("display",)), default="")
+    is_same = "id" in panel and "id" in organism and (not former or _may_name(former, organism))
+    for member in members:
+        result = await state.get(member) or {}
+        is_linked = result.get("status") not in VOID and not note_of(result, _DETACHED)
+        is_doubtful = not is_same or note_of(await state.lookup.read(member) or {}, _UNNAMED)
+        if is_linked and is_doubtful and _is_susceptibility(result, panel):
+            state.put(member, result, with_note(result, _UNNAMED, _UNNAMED))
 
 
 async def _detach_others(members: list[str], panel: Resource, address: str, state: PendingState) -> None:
@@ -136,7 +155,7 @@ async def _detach_others(members: list[str], panel: Resource, address: str, stat
     stored = await state.lookup.read(address) if is_corrected(organism) and "id" in organism else None
     former = min(_names(stored or {}, ("display",)), default="")
     for member in members:
-        named = "".join(_note(await state.get(member) or {}, _PARENT_NOTE).split("^", 2)[2:])
+        named = "".join(note_of(await state.get(member) or {}, _PARENT_NOTE).split("^", 2)[2:])
         name = named or ("" if state.stated(member) else former)
         if name and name != _parent(panel)[2] and not _may_name(name, organism):
             await _detach(member, panel, organism, name, state)
@@ -160,14 +179,9 @@ async def _detach(address: str, panel: Resource, parent: Resource, name: str, st
     time = reported_at(panel if was_sent_before(parent, panel) else parent)
     if _is_susceptibility(result, panel) and (is_corrected(parent) or is_provisional(result)):
         state.put(address, result, ended_at(result, time, WITHDRAWN))
-    elif not _note(result, _DETACHED):
-        noted = {**result, "note": [*objects(result.get("note")), {"text": f"{_DETACHED}{name}"}]}
+    elif not note_of(result, _DETACHED):
+        noted = with_note(result, _DETACHED, f"{_DETACHED}{name}")
         state.put(address, result, ended_at(noted, time, str(result.get("status"))))
-
-
-def _note(result: Resource, start: str) -> str:
-    texts = (str(note.get("text")) for note in objects(result.get("note")))
-    return next((text for text in texts if text.startswith(start)), "")
 
 
 def _is_susceptibility(result: Resource, panel: Resource) -> bool:

@@ -13,6 +13,7 @@ from drivers.fhir.results.groups import ORDER, REPORT, Group
 from drivers.fhir.results.identity import (
     KEY,
     KEY_AND_TIME,
+    REPORTER,
     SENDER,
     TEXT,
     UNIQUE,
@@ -23,25 +24,50 @@ from drivers.fhir.results.identity import (
     with_identifier_values,
 )
 from drivers.fhir.results.lookup import ResultLookup
-from drivers.fhir.results.numbers import FILLER, PLACER, derived_urn, has_authority, numbers_of, value_tokens
+from drivers.fhir.results.numbers import (
+    FILLER,
+    PLACER,
+    as_identifier,
+    derived_urn,
+    has_authority,
+    numbers_of,
+    value_tokens,
+)
 from drivers.fhir.updates.instructions import BundleEntry, update_instructions, with_instructions
 
 
 async def separate_senders(groups: Sequence[Group], lookup: ResultLookup) -> None:
     """Rewrite the entries of reports in place. The reports with their numbers must have been loaded."""
+    for order in (group for group in groups if group.type_ == ORDER):
+        for name in order.instruction("sender"):
+            _add_sender(order, REPORTER, name)
     for report in (group for group in groups if group.type_ == REPORT and group.subject):
         senders, numbers = report.instruction("sender"), numbers_of(report.resource, PLACER, FILLER)
-        if not senders or not numbers or any(map(has_authority, numbers)):
+        if not senders or not numbers:
             continue
-        sender = {"id": "group-sender.1", "system": SENDER, "value": senders[0]}
-        for entry in report.entries:
-            identifiers = [*objects(entry["resource"].get("identifier")), sender]
-            entry["resource"] = {**entry["resource"], "identifier": identifiers}
+        if any(map(has_authority, numbers)):
+            _add_sender(report, REPORTER, senders[0])
+            continue
+        _add_sender(report, SENDER, senders[0])
         numbered = lookup.with_identifiers(REPORT, *value_tokens(report.resource))
         if _is_taken(report, await lookup.filter_by_patient(report.subject, numbered), senders[0]):
             for group in (report, *(member for member in report.members if member.type_ != ORDER)):
                 for entry in group.entries:
                     entry.update(_for_sender(entry, senders[0]))
+
+
+def _add_sender(group: Group, system: str, name: str) -> None:
+    sender = {"id": f"group-{system.rpartition(':')[2]}.1", "system": system, "value": name}
+    for entry in group.entries:
+        identifiers = [*objects(entry["resource"].get("identifier")), sender]
+        entry["resource"] = {**entry["resource"], "identifier": identifiers}
+
+
+def is_other_reporter(sender: str, report: Resource) -> bool:
+    """Return whether an application has neither sent a stored report nor assigned its filler number."""
+    names = {identifier_value(report, system) for system in (SENDER, REPORTER)} - {""}
+    authorities = {as_identifier(number).authority for number in numbers_of(report, FILLER)}
+    return bool(sender and names) and sender not in names | authorities
 
 
 def _is_taken(report: Group, numbered: Sequence[Resource], sender: str) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import filed_under
 from drivers.fhir.rest.resources import token_query
+from drivers.fhir.results.addenda import REPLACED
 from drivers.fhir.results.authorities import require_same_authorities, require_same_specimen, with_authorities
 from drivers.fhir.results.conclusions import with_conclusion
 from drivers.fhir.results.groups import (
@@ -62,6 +63,7 @@ from drivers.fhir.results.report_numbers import adopt_stored_numbers
 from drivers.fhir.results.resent_versions import with_replaced_version
 from drivers.fhir.results.senders import separate_senders
 from drivers.fhir.results.versions import continues
+from drivers.fhir.updates.doubts import note_of, with_note
 from drivers.fhir.updates.instructions import (
     NEW,
     BundleEntry,
@@ -125,7 +127,7 @@ class _Rewriter:
         if group.is_late and group.type_ == OBSERVATION:
             self.replaced.update(dict.fromkeys(map(id, group.entries)))
             self._dropped.update(entry.get("fullUrl", "") for entry in group.entries)
-            changed = ((line, with_late_original(line, group)) for line in group.stored)
+            changed = ((line, _after_late(line, group)) for line in group.stored)
             self.added.extend(update_entry(line, new) for line, new in changed if new != line)
             return
         for line in group.obsolete:
@@ -181,6 +183,8 @@ class _Rewriter:
         bare_entry, resource = without_instructions(entry), entry["resource"]
         if group.type_ == REPORT:
             resource = with_list(resource, "result", self._results(group, stored, resource))
+        if group.note and entry["resource"].get("valueString") == group.resource.get("valueString"):
+            resource = with_note(resource, REPLACED, group.note)
         if group.later_status:
             resource = {**resource, "status": group.later_status}
         is_mention = entry["request"].get("method") == "POST"  # created only if it is missing
@@ -274,6 +278,15 @@ def _next_version(group: Group, entry: BundleEntry, stored: Resource, resource: 
     if group.type_ == OBSERVATION:
         resource = with_replaced_version(resource, group)
     return _in_stored_order(_stamped(group, entry, stored, resource), stored)
+
+
+def _after_late(line: Resource, group: Group) -> Resource:
+    """Return a stored line after an older version of it has arrived."""
+    valid = [stored for stored in group.stored if stored.get("status") != WITHDRAWN]
+    noted = [stored for stored in valid if note_of(stored, REPLACED)]
+    if group.note and line in (noted or valid)[:1]:
+        line = with_note(line, REPLACED, group.note)
+    return with_late_original(line, group)
 
 
 def _is_cancelled(group: Group) -> bool:

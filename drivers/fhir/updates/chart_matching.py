@@ -26,6 +26,7 @@ from drivers.fhir.results.orders import MOVED
 from drivers.fhir.updates.appointments import with_other_resources
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
 from drivers.fhir.updates.chart_merges import merged_records, successors
+from drivers.fhir.updates.doubts import CHECK, with_note
 from drivers.fhir.updates.event_times import EventTime
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import (
@@ -53,9 +54,9 @@ from drivers.fhir.updates.visit_lookup import event_time, part_time
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
 _PREFIX: Final = "urn:edge-gateway:entry:"
-_CONTENT: Final = f"{_PREFIX}content"
+CONTENT: Final = f"{_PREFIX}content"
 _NUMBER: Final = f"{_PREFIX}number"
-_ADDENDUM: Final = "urn:edge-gateway:addendum"
+ADDENDUM: Final = "urn:edge-gateway:addendum"
 _CLINICAL, _VERIFICATION = "clinicalStatus", "verificationStatus"
 _NO_DETAILS: Final = frozenset({"id", "meta", "text", "identifier", "patient", "code", _CLINICAL})
 _OF_ONE_VISIT: Final = frozenset({"Condition", "Procedure"})  # senders number these within a visit
@@ -117,7 +118,7 @@ async def identify_chart_entries(entries: list[BundleEntry], server: ServerState
 def _merged_duplicates(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
     """Yield the allergies of merged records that an allergy also stands for, each with its change."""
     resource = item.entry["resource"]
-    is_stated = _has_ended(resource) or "action" not in update_instructions(item.entry)
+    is_stated = has_ended(resource) or "action" not in update_instructions(item.entry)
     for stored in item.candidates if is_stated and not item.is_retired else ():
         if change := end_of_duplicate(resource, event_time(item.entry), stored):
             yield stored, change
@@ -131,13 +132,14 @@ def end_of_duplicate(resource: Resource, time: EventTime | None, stored: Resourc
     """
     if resource["resourceType"] != ALLERGY or time is None or _is_in_same_list(resource, stored):
         return {}
-    is_same = _keys(resource) == _keys(stored) and _is_about_same(resource, stored)
+    is_same = entry_keys(resource) == entry_keys(stored) and _is_about_same(resource, stored)
     times = filter(None, (part_time(stored, part) for part in (MERGED, _CLINICAL, _VERIFICATION, LISTED)))
     if not is_same or _is_erroneous(stored) or not all(other.is_before(time) for other in times):
         return {}
-    if _has_ended(resource):
+    if has_ended(resource):
         name = _VERIFICATION if _is_erroneous(resource) else _CLINICAL
         return {name: resource[name]}
+    stored = with_note(stored, CHECK, "")
     is_whole = all(resource.get(name) == stored[name] for name in stored.keys() - _NO_DETAILS)
     is_active = status_codes(resource, _CLINICAL) == {"active"} and not identifier_value(resource, MENTION)
     is_merged = part_time(stored, MERGED) is not None
@@ -157,7 +159,7 @@ def _repeated_diagnoses(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
         )
         if (
             is_equal
-            and _keys(resource) == _keys(stored)
+            and entry_keys(resource) == entry_keys(stored)
             and not _has_newer_status(stored, event_time(item.entry))
         ):
             yield stored, {_VERIFICATION: resource[_VERIFICATION]}
@@ -166,39 +168,41 @@ def _repeated_diagnoses(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
 def _drafts(item: _Incoming) -> Iterator[tuple[Resource, Resource]]:
     """Yield the drafts that a signed addendum without a number of its own supersedes, each with its change.
 
-    They keep their text. Several drafts without a date may be different addenda, and stay current.
+    They keep their text. Several drafts without a date may be different addenda, and only get a note.
     """
     resource, time = item.entry["resource"], event_time(item.entry)
     drafts = [
         stored
         for stored in _versions(item)
-        if _is_draft(stored) and time and not time.is_before(part_time(stored, "docStatus") or time)
+        if is_draft(stored) and time and not time.is_before(part_time(stored, "docStatus") or time)
     ]
-    if _is_signed(resource) and (len(drafts) == 1 or "date" in resource):
+    if is_signed(resource) and (len(drafts) == 1 or "date" in resource):
         yield from ((stored, {"status": "superseded"}) for stored in drafts)
 
 
 def _as_late_draft(item: _Incoming) -> BundleEntry:
     """Return a new entry as superseded if it is a draft that its signed addendum has overtaken."""
     resource, time, versions = item.entry["resource"], event_time(item.entry), _versions(item)
-    signed = filter(None, (part_time(stored, "docStatus") for stored in versions if _is_signed(stored)))
+    signed = filter(None, (part_time(stored, "docStatus") for stored in versions if is_signed(stored)))
     is_only = "date" in resource or not any(stored.get("docStatus") == "preliminary" for stored in versions)
-    if _is_draft(resource) and is_only and time and any(map(time.is_before, signed)):
+    if is_draft(resource) and is_only and time and any(map(time.is_before, signed)):
         return {**item.entry, "resource": {**resource, "status": "superseded"}}
     return item.entry
 
 
 def _versions(item: _Incoming) -> list[Resource]:
     """Return the stored drafts and signed versions of an addendum without a number of its own."""
-    key = identifier_value(item.entry["resource"], _ADDENDUM)
-    return [stored for stored in item.candidates if key and identifier_value(stored, _ADDENDUM) == key]
+    key = identifier_value(item.entry["resource"], ADDENDUM)
+    return [stored for stored in item.candidates if key and identifier_value(stored, ADDENDUM) == key]
 
 
-def _is_draft(document: Resource) -> bool:
+def is_draft(document: Resource) -> bool:
+    """Return whether a document is current and preliminary."""
     return (document.get("status"), document.get("docStatus")) == ("current", "preliminary")
 
 
-def _is_signed(document: Resource) -> bool:
+def is_signed(document: Resource) -> bool:
+    """Return whether a document is current and final, and has content."""
     has_content = any("data" in content.get("attachment", ()) for content in objects(document.get("content")))
     return has_content and (document.get("status"), document.get("docStatus")) == ("current", "final")
 
@@ -206,7 +210,8 @@ def _is_signed(document: Resource) -> bool:
 def with_status(stored: Resource, change: Resource, time: str) -> Resource:
     """Return a stored resource with the status that an event at this time gives it."""
     instructions = {"time": [time], "delete": [_CLINICAL] * _is_erroneous(change)}
-    return with_stored_times(stored, merge_resource(stored, change, instructions, now_s=0))
+    changed = merge_resource(with_note(stored, CHECK, ""), change, instructions, now_s=0)
+    return with_stored_times(stored, changed)
 
 
 def _changed(stored: Resource, change: Resource, cause: BundleEntry) -> BundleEntry | None:
@@ -220,7 +225,7 @@ def _is_chart_entry(entry: BundleEntry) -> bool:
     return (
         isinstance(resource, dict)
         and resource.get("resourceType") in CHART_TYPES
-        and bool(_keys(resource))
+        and bool(entry_keys(resource))
         and "merge" in update_instructions(entry)
         and condition_of(entry, resource["resourceType"])
         == f"identifier={UNIQUE}|{identifier_value(resource, UNIQUE)}"
@@ -287,7 +292,7 @@ def _match(incoming: dict[int, _Incoming]) -> dict[int, Resource]:
                 matches[number] = min(
                     fitting,
                     key=lambda stored: (
-                        _has_ended(stored),
+                        has_ended(stored),
                         identifier_value(stored, UNIQUE) != unique,
                         stored.get("status") == "superseded",
                     ),
@@ -302,7 +307,7 @@ def is_same_entry(resource: Resource, stored: Resource) -> bool:
 
 
 def _has_same_number(resource: Resource, stored: Resource) -> bool:
-    return _is_in_same_list(resource, stored) and set(_number_agreement(resource, stored)) == {True}
+    return _is_in_same_list(resource, stored) and set(number_agreement(resource, stored)) == {True}
 
 
 def _has_same_content(resource: Resource, stored: Resource) -> bool:
@@ -321,10 +326,10 @@ def _is_of_merged_record(resource: Resource, stored: Resource) -> bool:
 
     Both records may have had an allergy 1, so its number alone is no evidence against another allergen.
     """
-    numbers = set(_number_agreement(resource, stored))
-    if _CONTENT not in _keys(resource):
+    numbers = set(number_agreement(resource, stored))
+    if CONTENT not in entry_keys(resource):
         return numbers == {True}
-    return _is_about_same(resource, stored) and (numbers == {True} or _has_ended(resource))
+    return _is_about_same(resource, stored) and (numbers == {True} or has_ended(resource))
 
 
 _RULES: Final[Sequence[Callable[[Resource, Resource], bool]]] = (
@@ -336,9 +341,9 @@ _RULES: Final[Sequence[Callable[[Resource, Resource], bool]]] = (
 
 
 def _is_about_same(resource: Resource, stored: Resource) -> bool:
-    content = _keys(resource).get(_CONTENT)
-    is_same = content is not None and content == _keys(stored).get(_CONTENT)
-    numbers = _number_agreement(resource, stored)
+    content = entry_keys(resource).get(CONTENT)
+    is_same = content is not None and content == entry_keys(stored).get(CONTENT)
+    numbers = number_agreement(resource, stored)
     return is_same and all(numbers) and (bool(numbers) or not is_code_reused(resource, stored))
 
 
@@ -368,17 +373,19 @@ def _is_in_same_list(resource: Resource, stored: Resource) -> bool:
     return (LIST, identifier_value(resource, LIST)) in identifier_tokens(stored)
 
 
-def _number_agreement(resource: Resource, stored: Resource) -> list[bool]:
+def number_agreement(resource: Resource, stored: Resource) -> list[bool]:
     """Return whether the numbers are equal, for each kind of number that both have."""
-    ours, theirs = _keys(resource), _keys(stored)
-    return [ours[system] == theirs[system] for system in (ours.keys() & theirs.keys()) - {_CONTENT}]
+    ours, theirs = entry_keys(resource), entry_keys(stored)
+    return [ours[system] == theirs[system] for system in (ours.keys() & theirs.keys()) - {CONTENT}]
 
 
-def _keys(resource: Resource) -> dict[str, str]:
+def entry_keys(resource: Resource) -> dict[str, str]:
+    """Return the digests of an entry's numbers and content, by system."""
     return {system: value for system, value in identifier_tokens(resource) if system.startswith(_PREFIX)}
 
 
-def _has_ended(resource: Resource) -> bool:
+def has_ended(resource: Resource) -> bool:
+    """Return whether an allergy or diagnosis is inactive, or was entered in error."""
     return INACTIVE in status_codes(resource, _CLINICAL) or _is_erroneous(resource)
 
 
@@ -407,9 +414,9 @@ async def _as_new(item: _Incoming, used: set[str], server: ServerState) -> Bundl
 async def _require_no_foreign_document(item: _Incoming, server: ServerState) -> None:
     """Only a number with an authority is known to be unique among all patients."""
     resource = item.entry["resource"]
-    if "assigner" in resource.get("masterIdentifier", ()) and _NUMBER in _keys(resource):
+    if "assigner" in resource.get("masterIdentifier", ()) and _NUMBER in entry_keys(resource):
         for holder in await server.matching(
-            "DocumentReference", f"identifier={_NUMBER}|{_keys(resource)[_NUMBER]}"
+            "DocumentReference", f"identifier={_NUMBER}|{entry_keys(resource)[_NUMBER]}"
         ):
             if holder.get("status") == "current" and item.records.isdisjoint(patient_references(holder)):
                 raise DoubtfulMatchError(

@@ -22,11 +22,13 @@ from drivers.fhir.results.presented_forms import present_reports
 from drivers.fhir.results.superseding import supersede
 from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.anonymous import omit_anonymous_patients
+from drivers.fhir.updates.chart_doubts import mark_doubtful_entries
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
 from drivers.fhir.updates.copies import join_copies
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses
+from drivers.fhir.updates.doubts import with_lasting_doubt
 from drivers.fhir.updates.empty_lists import later_empty_lists, record_empty_lists
 from drivers.fhir.updates.instructions import (
     NEW,
@@ -39,6 +41,7 @@ from drivers.fhir.updates.locations import with_locations
 from drivers.fhir.updates.mentions import end_mentions
 from drivers.fhir.updates.merging import merge_resource
 from drivers.fhir.updates.metadata import removed_labels, with_stored_times
+from drivers.fhir.updates.nulled_numbers import with_nulled_numbers
 from drivers.fhir.updates.patient_details import with_former_names
 from drivers.fhir.updates.patient_links import link_patients
 from drivers.fhir.updates.patients import identify_patients
@@ -50,6 +53,7 @@ from drivers.fhir.updates.sets import as_member, end_omitted, find_sets
 from drivers.fhir.updates.survivors import move_records
 from drivers.fhir.updates.visit_changes import change_visits
 from drivers.fhir.updates.visit_events import with_event
+from drivers.fhir.updates.visit_lookup import event_time
 from drivers.fhir.updates.visits import identify_visits
 from gateway.core.documents.clinical_identity import DoubtfulMatchError
 
@@ -72,6 +76,7 @@ RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
     present_reports,
     reconcile_diagnoses,
     end_mentions,
+    mark_doubtful_entries,
 )
 """The rules that run after entries are merged, because they depend on the result."""
 
@@ -145,6 +150,8 @@ async def complete(
         instructions = update_instructions(entries[number])
         resource = merge_resource(existing, incoming, instructions, now_s=now_s)
         resource = with_event(existing, incoming, resource, instructions, now_s=now_s)
+        resource = with_nulled_numbers(existing or {}, incoming, resource, instructions)
+        resource = with_lasting_doubt(existing or {}, resource, event_time(entries[number]))
         resource = as_member(resource, sets, is_new=existing is None, now_s=now_s)
         request = dict(entry["request"])
         path, _, condition = request["url"].partition("?")

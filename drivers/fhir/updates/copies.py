@@ -14,9 +14,11 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import PATIENT_TYPES, filed_under, visit_references, with_visits
 from drivers.fhir.results.identity import UNIQUE, WITHDRAWN, identifier_value, objects, path_of
 from drivers.fhir.transactions import with_references
+from drivers.fhir.updates.chart_doubts import doubt_of_merged_allergy
 from drivers.fhir.updates.chart_lookup import chart_entries
-from drivers.fhir.updates.chart_matching import end_of_duplicate, is_same_entry, with_status
+from drivers.fhir.updates.chart_matching import end_of_duplicate, has_ended, is_same_entry, with_status
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses, withdrawn_diagnosis
+from drivers.fhir.updates.doubts import CHECK, with_doubt, with_note
 from drivers.fhir.updates.event_times import EventTime, times_of
 from drivers.fhir.updates.merging import with_newer_parts
 from drivers.fhir.updates.pending import PendingState, with_list
@@ -79,20 +81,23 @@ class _Records:
                         if type_ == "Condition"
                         else {**content, "status": WITHDRAWN}
                     )
-                    self._replace(copy, ended, original, with_newer_parts(original, content))
+                    joined = with_note(with_newer_parts(original, content), CHECK, "")
+                    self._replace(copy, ended, original, joined)
         await self._end_allergies()
         for address, resource in self._pending.written(*PATIENT_TYPES) if self._originals else ():
             self._pending.put(address, resource, with_references(resource, self._originals))
         return self._types
 
     async def _end_allergies(self) -> None:
-        """End the allergies that the survivor's would have ended if they had arrived after the merge."""
+        """End or mark the allergies as the survivor's would have if they had arrived after the merge."""
         for own in await self._own(ALLERGY):
             time = part_time(own, "clinicalStatus") or part_time(own, "verificationStatus")
-            if time and self._time and self._time.is_before(time) and not identifier_value(own, MENTION):
-                for moved in self._moved(ALLERGY):
-                    if change := end_of_duplicate(own, time, moved):
-                        self._put(moved, with_status(moved, change, format_time(time)))
+            later = time if time and self._time and self._time.is_before(time) else None
+            for moved in () if identifier_value(own, MENTION) else self._moved(ALLERGY):
+                if later and (change := end_of_duplicate(own, later, moved)):
+                    self._put(moved, with_status(moved, change, format_time(later)))
+                elif (later or not has_ended(own)) and (reason := doubt_of_merged_allergy(own, moved)):
+                    self._put(moved, with_doubt(moved, reason, later or self._time))
 
     def _is_copy(self, copy: Resource, entry: Resource) -> bool:
         visits, time = visit_references(copy), times_of(copy).latest()

@@ -1,7 +1,7 @@
 """Keeps the insurer of an open stay when the list of another visit omits it.
 
 An insurance has an identifier for each visit whose latest list has it. An outpatient visit keeps none:
-registrations are rarely ended, so their insurers would never end either.
+registrations are rarely ended, so their insurers would never end either. They end with a note instead.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ def _first_visit(entries: Sequence[BundleEntry]) -> Resource:
     return next((resource for resource in resources if resource.get("resourceType") == VISIT), {})
 
 
-async def is_open_stay(entries: Sequence[BundleEntry], lookup: ResultLookup) -> bool:
-    """Return whether the visit of `stay_of` is an open stay, on the server and after the transaction."""
+async def own_visit(entries: Sequence[BundleEntry], lookup: ResultLookup) -> list[Resource]:
+    """Return the visit of `stay_of` as it is stored, or else as it is stated. Nothing if this ends it."""
     stated = _first_visit(entries)
     stored = await holders_of(unique_of(stated), lookup)
-    return stated.get("status") not in CLOSED and all(map(_is_open, stored or [stated]))
+    return [] if stated.get("status") in CLOSED else stored or [stated]
 
 
 def is_listed_by(insurance: Resource, stay: str) -> bool:
@@ -41,17 +41,24 @@ def is_listed_by(insurance: Resource, stay: str) -> bool:
     return (_STAY, stay) in identifier_tokens(insurance)
 
 
-async def is_kept_by_other_stay(insurance: Resource, stay: str, lookup: ResultLookup) -> bool:
-    """Return whether an open stay other than `stay` lists an insurance."""
+async def other_visits(insurance: Resource, stay: str, lookup: ResultLookup) -> list[Resource]:
+    """Return the visits other than `stay` that list an insurance."""
     tokens = [(UNIQUE, value) for system, value in identifier_tokens(insurance) if system == _STAY]
     others = [token for token in tokens if token[1] != stay]
     await lookup.load(VISIT, others)
-    return any(map(_is_open, lookup.with_identifiers(VISIT, *others)))
+    return lookup.with_identifiers(VISIT, *others)
 
 
-def _is_open(visit: Resource) -> bool:
-    is_outpatient = any(coding.get("code") == "AMB" for coding in objects(visit.get("class")))
-    return visit.get("status") in _OPEN and not is_outpatient
+def has_open_stay(visits: Sequence[Resource]) -> bool:
+    """Return whether one of the visits is open, and not that of an outpatient."""
+    return has_open_visit(
+        [visit for visit in visits if all(item.get("code") != "AMB" for item in objects(visit.get("class")))]
+    )
+
+
+def has_open_visit(visits: Sequence[Resource]) -> bool:
+    """Return whether one of the visits is open."""
+    return any(visit.get("status") in _OPEN for visit in visits)
 
 
 def with_stay(insurance: Resource, stay: str, *, is_listed: bool) -> Resource:

@@ -80,12 +80,13 @@ def _has_ended(entry: Resource) -> bool:
 
 def _is_same(entry: Resource, copy: Resource) -> bool:
     if entry["resourceType"] == INSURANCE:
-        return _insurance_key(entry) == _insurance_key(copy)
+        return insurance_key(entry) == insurance_key(copy)
     ours, theirs = (str(first_coding(item).get("code")).casefold() for item in (entry, copy))
     return ours == theirs != "unknown" and not is_code_reused(entry, copy)
 
 
-def _insurance_key(insurance: Resource) -> list[object]:
+def insurance_key(insurance: Resource) -> list[object]:
+    """Return the insurer, the plan, and without an insurer the member's number."""
     payor = next(iter(objects(insurance.get("payor"))), {})
     numbers = [number.get("value") for number in objects(payor.get("identifier"))]
     plans = [

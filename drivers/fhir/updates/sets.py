@@ -27,13 +27,16 @@ from drivers.fhir.results.identity import (
 )
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.updates.chart_lookup import chart_entries, visit_addresses
+from drivers.fhir.updates.doubts import with_doubt
 from drivers.fhir.updates.event_times import EventTime, parse_event_time, times_of
 from drivers.fhir.updates.former_lists import former_list_keys
 from drivers.fhir.updates.instructions import BundleEntry, Instructions, update_instructions
 from drivers.fhir.updates.insured_stays import (
-    is_kept_by_other_stay,
+    has_open_stay,
+    has_open_visit,
     is_listed_by,
-    is_open_stay,
+    other_visits,
+    own_visit,
     stay_of,
     with_stay,
 )
@@ -57,6 +60,7 @@ LIST: Final = "urn:edge-gateway:list"  # its values are `NAME.OWNER`, where OWNE
 MENTION: Final = "urn:edge-gateway:mention"  # its value stands for the patient's number, as in `LIST`
 MERGED: Final = "merged"  # in `meta.source`: the time of the merge that gave an entry to its patient
 LISTED: Final = "set"  # in `meta.source`: the time of the last transaction that replaced the member's set
+_STILL_LISTED: Final = "a later list omits it, but an outpatient visit that was still open has it."
 
 
 class StoredSet(NamedTuple):
@@ -71,6 +75,8 @@ class StoredSet(NamedTuple):
     categories: frozenset[str] = frozenset()  # if any, the transaction says nothing about the others
     stay: str = ""  # the visit whose insurers the transaction lists
     kept: frozenset[str] = frozenset()  # the paths of the insurances that another open stay lists
+    disputed: frozenset[str] = frozenset()  # those that any other open visit lists
+    is_disputing: bool = False  # it is late, but the latest list of an open visit
     inherited: Sequence[Resource] = ()  # the members of the same list of records that were merged before it
     own_time: str = ""  # if it is late, but the latest list of an open stay: its event time
 
@@ -112,22 +118,25 @@ async def find_sets(entries: Sequence[BundleEntry], server: ServerState, *, now_
                 if path_of(member) not in set(map(path_of, members))
             ]
             stay = stay_of(entries) if match[1] == INSURANCE else ""
-            kept = [item for item in members if stay and await is_kept_by_other_stay(item, stay, lookup)]
+            listing = {path_of(item): await other_visits(item, stay, lookup) for item in members if stay}
             if match[1] == "Condition" and _type_of(entry) == "Condition":
                 if not (visit := await visit_addresses(entry["resource"], entries, server)):
                     continue
                 members = [member for member in members if not visit.isdisjoint(visit_references(member))]
             later = _later_list(members, time, now_s)
             is_latest_of_stay = stay and later and not _later_list(members, time, now_s, stay)
+            own = await own_visit(entries, lookup) if is_latest_of_stay else []
             sets[search] = empty._replace(
                 members=members,
                 time=later or text,
                 is_late=bool(later),
                 categories=frozenset(instructions.get("categories", ())),
                 stay=stay,
-                kept=frozenset(map(path_of, kept)),
+                kept=frozenset(path for path, visits in listing.items() if has_open_stay(visits)),
+                disputed=frozenset(path for path, visits in listing.items() if has_open_visit(visits)),
+                is_disputing=has_open_visit(own),
                 inherited=[] if later else await _inherited(empty, entry, time, lookup, server),
-                own_time=text if is_latest_of_stay and await is_open_stay(entries, lookup) else "",
+                own_time=text if has_open_stay(own) else "",
             )
     return [*sets.values(), *await _overtaking_lists(entries, sets.values(), server, now_s)]
 
@@ -224,6 +233,8 @@ def as_member(resource: Resource, sets: Sequence[StoredSet], *, is_new: bool, no
             resource = _stamped(with_stay(resource, stored_set.stay, is_listed=True), stored_set)
         elif is_new and stored_set.covers(resource):
             resource = _stamped(_ended(resource, stored_set, now_s, is_new=True), stored_set)
+        if stored_set.is_disputing:
+            resource = _disputed(resource, stored_set)
     return resource
 
 
@@ -238,9 +249,16 @@ def end_omitted(sets: Sequence[StoredSet], addressed: Collection[str], *, now_s:
         for member in () if stored_set.is_late else stored_set.members:
             if path_of(member) not in addressed and stored_set.covers(member):
                 ended = member if path_of(member) in stored_set.kept else _ended(member, stored_set, now_s)
+                ended = _disputed(ended, stored_set) if path_of(member) in stored_set.disputed else ended
                 ended = _stamped(with_stay(ended, stored_set.stay, is_listed=False), stored_set)
                 entries[path_of(member)] = update_entry(member, with_stored_times(member, ended))
     return list(entries.values())
+
+
+def _disputed(insurance: Resource, stored_set: StoredSet) -> Resource:
+    if insurance.get("status") != CANCELLED:
+        return insurance
+    return with_doubt(insurance, _STILL_LISTED, parse_event_time(stored_set.time))
 
 
 def update_entry(stored: Resource, resource: Resource) -> BundleEntry:

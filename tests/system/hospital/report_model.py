@@ -3,7 +3,8 @@
 A `Sender` has its own record of the report, changes it as a laboratory or radiologist would, and writes the
 message for each change. A sender that is declared to send whole reports or texts must end up with exactly its
 record on the server. Of any other sender, omitted results stay, unless a final version omits preliminary
-ones. Nothing here is imported from the gateway.
+ones. Its corrections may be addenda, so the finished lines that they replace stay in a note. Nothing here is
+imported from the gateway.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from tests.system.hospital.server import Resource
 
 STATUSES: Final = {"P": "preliminary", "F": "final", "C": "corrected"}
 ADDENDUM: Final = "&ADT"
+CORRECTION: Final = "This correction has replaced"
 SECTIONS: Final = ("&GDT", "&IMP", "CXR&REC")
 ANALYTES: Final = ("K", "NA", "CL")
 
@@ -49,6 +51,7 @@ class Content(NamedTuple):
     status: str
     conclusion: str
     order: str
+    replaced: set[str]  # the lines in the notes of corrections
 
 
 class Sender:
@@ -63,6 +66,7 @@ class Sender:
         self._numbers_lines = seed % 2 == 0
         self._results: dict[str, Result] = {}
         self._addenda: list[str] = []
+        self._replaced: set[str] = set()
         self._comments: list[tuple[str, bool]] = []  # with whether it came with an addendum
         self._status, self._order = "", "active"
 
@@ -84,7 +88,7 @@ class Sender:
         results[ADDENDUM] = [(line, "final", "", "") for line in self._addenda]
         results = {code: lines for code, lines in results.items() if lines}
         conclusion = "\n".join(comment for comment, _ in self._comments if comment)
-        return Content(results, STATUSES.get(self._status, ""), conclusion, self._order)
+        return Content(results, STATUSES.get(self._status, ""), conclusion, self._order, self._replaced)
 
     def _version(self, status: str) -> list[str]:
         choose, is_whole = self._random, self._declared is Declared.WHOLE_REPORTS
@@ -106,6 +110,10 @@ class Sender:
             if len(lines) > 2 and (status == "C" or not is_limited) and choose.random() < 0.5:
                 lines[1] = ""
             sent[code] = Result(tuple(lines), status)
+            if status == "C" and not has_whole_texts and code in self._results:
+                former = set(self._results[code].lines) - {""}
+                is_text = len(former) > 1 or self._text_type != "ST"
+                self._replaced |= former if is_text and self._results[code].status != "P" else set()
         kept = {
             code: result
             for code, result in self._results.items()
@@ -175,10 +183,15 @@ def read_content(resources: dict[str, Resource]) -> Content:
     valid = [result for result in of_type("Observation") if result["status"] != "entered-in-error"]
     assert sorted(result["id"] for result in listed) == sorted(result["id"] for result in valid)
     results: dict[str, list[Any]] = {}
+    replaced = set()
     for result in listed:
+        notes = [note["text"] for note in result.get("note", ())]
+        replaced.update(
+            line for note in notes if note.startswith(CORRECTION) for line in note.split("\n")[1:]
+        )
         if value := result.get("valueString") or str(result.get("valueQuantity", {}).get("value", "")):
             flag = "".join(concept["coding"][0]["code"] for concept in result.get("interpretation", ()))
-            note = " ".join(note["text"] for note in result.get("note", ()))
+            note = " ".join(note for note in notes if not note.startswith(CORRECTION))
             code = result["code"]["coding"][-1]["code"]
             results.setdefault(code, []).append((value, result["status"], flag, note))
-    return Content(results, report.get("status", ""), report.get("conclusion", ""), order["status"])
+    return Content(results, report.get("status", ""), report.get("conclusion", ""), order["status"], replaced)

@@ -70,8 +70,6 @@ def test_a_text_is_replaced_only_by_a_correction_or_a_text_that_contains_it(
 
     sent = [version(*item) for item in enumerate(versions)]
     for arrived in permutations(sent):
-        if versions[-1][0] == "C" and arrived[:2] == (*sent[1:],):
-            continue  # the correction finds only the addendum: see quality.yaml
         (report,) = after(*arrived, *sent).resources_of_type("DiagnosticReport")
         text = b64decode(report["presentedForm"][0]["data"]).decode()
         assert text.replace("\n", "/") == expected, [sent.index(item) for item in arrived]

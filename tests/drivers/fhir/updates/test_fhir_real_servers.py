@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from drivers.fhir.definitions.resource import Resource, read_json
+from drivers.fhir.rest import transaction_updates
 from drivers.fhir.rest.recent_writes import RESOURCES_MAX, RecentWrites
 from drivers.fhir.rest.transaction_updates import CONFLICT_S_MAX, ConflictTimer
 from drivers.fhir.server.http_session import Request, Response
@@ -63,6 +64,32 @@ def test_own_writes_are_found_before_they_are_indexed() -> None:
         if observation["status"] != "entered-in-error"
     ]
     assert (live, len(server.writes)) == (["new"], 4)
+
+
+def test_after_a_restart_a_correction_waits_until_its_original_is_indexed(tmp_path, monkeypatch) -> None:
+    server = SlowIndex()
+    assert server.send(oru(8, "F", "old"), state=tmp_path) == [None]
+    with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
+        server.send(oru(7, "C", "new"), state=tmp_path)
+    server.index.kept.update(server.kept)
+    assert server.send(oru(7, "C", "new"), state=tmp_path) == [None]
+    assert [result["valueString"] for result in server.resources_of_type("Observation")] == ["new"]
+    messages = oru(8, "F", "other", "B^^^CLINIC"), oru(7, "C", "without an original")
+    assert Server().send(*messages, state=tmp_path) == [
+        None,
+        None,
+    ]  # the first shows that the index is current
+    with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
+        SlowIndex().send(*messages, state=tmp_path)
+    monkeypatch.setattr(transaction_updates, "CONFLICT_S_MAX", 0)
+    assert Server().send(oru(7, "C", "without an original"), state=tmp_path) == [None]
+
+
+def test_a_correction_finds_an_original_whose_response_was_lost() -> None:
+    server, original = SlowIndex(), oru(8, "F", "old")
+    assert server.send(original) == [None]
+    assert server.send(original, oru(7, "C", "new")) == [None, None]  # this client never had the response
+    assert [result["valueString"] for result in server.resources_of_type("Observation")] == ["new"]
 
 
 @pytest.mark.parametrize("is_indexed", [False, True])

@@ -63,9 +63,11 @@ class Server(SimulatedServer):
         (resource,) = self.resources_of_type(type_)
         self._write(f"{type_}/{resource['id']}", {**resource, **elements})
 
-    def send(self, *bundles: object) -> list[str | None]:
+    def send(self, *bundles: object, state: Path | None = None) -> list[str | None]:
         async def work() -> list[str | None]:
             async with _listening(self) as port, destination(port, timeout="60s") as client:
+                if state is not None:
+                    client.set_state_dir(state)
                 return [await client.send(outgoing(item, number)) for number, item in enumerate(bundles)]
 
         return asyncio.run(work())
