@@ -347,6 +347,14 @@ def corrected_rise(state: Any, amount: Any, jumps: int, *, is_in_gap: bool) -> P
     return pack(delta)
 
 
+def as_outage(state: Any, spans: int = 0) -> Packed:
+    """Return a state whose whole rise may belong to earlier spans. It now stands for `spans` more of them."""
+    delta = unpack(state)
+    delta.gap, delta.is_doubtful = delta.rise - delta.estimated, True
+    delta.gap_spans += spans if delta.gap_spans else 0
+    return pack(delta)
+
+
 def is_in_outage(state: Any) -> bool:
     """Return whether the next step of a state ends an outage that began before its span."""
     return bool(state[DOUBT] and not state[HAS_VALUE])

@@ -110,10 +110,16 @@ def is_too_fast_for_span(before: Any, after: Any, first: Any, last: Any, rise: A
 
     A window's state has no times, so the rest counts as an hour. A young counter has shown no pace yet.
     """
+    rest = rise - (after - before)
+    return bool(rest > 0) and dwarfs(before, after, rest, first, last)
+
+
+def dwarfs(before: Any, after: Any, rest: Any, *others: Any) -> bool:
+    """Return whether a step is too fast for a meter that counts `rest` in a span. `others` are readings."""
     step = after - before
-    if not 0 < rise - step < STEEP * before < step:
+    if not 0 <= rest < STEEP * before < step:
         return False
-    rest = max(rise - step, FEW_COUNTS / in_counts(1, before, after, first, last))
+    rest = max(rest, FEW_COUNTS / in_counts(1, before, after, *others))
     return _is_too_fast(step, 0, level=before, rest=rest, rest_ns=_HOUR_NS)
 
 

@@ -31,6 +31,7 @@ from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, Window
 from gateway.pipeline.windows.proven_values import ProvenValues
 from gateway.pipeline.windows.reloading import moved_results
 from gateway.pipeline.windows.saved import (
+    NEVER_NS,
     SavedJump,
     SavedSpans,
     SavedTag,
@@ -130,6 +131,11 @@ class TimeWindows:
         counts, moments = with_committed(tuple(counts))
         self._committed_at = {tag: moment for tag, moment in moments.items() if moment.epoch < epoch}
         saved = SavedSpans(counts)
+        # The inputs of new counters. Without a saved reading, a dropout across a crash would count.
+        devices = set(saved.devices())
+        self._unread_counters = _counter_inputs(
+            group for group in plan.groups if group.identity not in devices
+        )
         self._continuation: Final = Continuation(plan, self._groups, self._sources, KeptSpans(counts))
         self._sums.meters.restore(read_meters(counts))
         # A journal that was deleted may have started again at a lower epoch.
@@ -190,6 +196,11 @@ class TimeWindows:
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
+        known = {group.layout for group in before.plan.groups}
+        self._unread_counters &= before._unread_counters
+        self._unread_counters |= _counter_inputs(
+            group for group in self.plan.groups if group.layout not in known
+        )
         self._saved_at, self._committed_at = before._saved_at, before._committed_at
         at = Resumption(Cause.RELOAD, wall_ns, monotonic_ns, self._is_synchronised)
         self._continuation.adopt(before._continuation, at)
@@ -262,7 +273,10 @@ class TimeWindows:
         return unsaved.values()
 
     def pop_finished_ns(self) -> int:
-        """Return the length of the longest `every` span ended or stepped since the last call, or 0."""
+        """Return the length of the longest `every` span ended or stepped since the last call, or 0.
+
+        The first reading of a new counter counts as the end of an endless span.
+        """
         finished_ns, self._finished_ns = self._finished_ns, 0
         return finished_ns
 
@@ -386,6 +400,9 @@ class TimeWindows:
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
             return
+        if self._unread_counters and batch.layout in self._unread_counters and any(batch.values):
+            self._unread_counters.remove(batch.layout)
+            self._finished_ns = NEVER_NS
         for group in self._conditions.get(batch.layout, ()):
             yield from self._process_condition(group, batch)
         if source is not None and not source.is_of_spans:
@@ -497,6 +514,17 @@ class TimeWindows:
         self._end_ns = min([group.end_ns for group in self._groups], default=wall_ns)
         wait_ns = min([group.next_ns - wall_ns for group in self._groups], default=CLOCK_CHECK_NS)
         self._due_ns = monotonic_ns + min(max(wait_ns, 0), CLOCK_CHECK_NS)
+
+
+def _counter_inputs(groups: Iterable[WindowGroup]) -> set[Layout]:
+    """Return the inputs of the `delta` tags whose readings are saved."""
+    return {
+        group.sources[tag.source]
+        for group in groups
+        if not group.over_ns
+        for tag in group.tags
+        if tag.function == "delta"
+    }
 
 
 def _next(group: Group) -> int:

@@ -18,6 +18,7 @@ from gateway.core.point import Value
 from gateway.core.quality import LEVEL_MASK, Quality, of_value
 from gateway.pipeline.journal.buckets import LONG_AGO_NS
 from gateway.pipeline.journal.span_summary import is_outage
+from gateway.pipeline.windows.backlogs import Backlogs
 from gateway.pipeline.windows.running import RunningTag
 
 EVENTS_MAX: Final = 100_000  # per tag, until the next result; further events count without a duration
@@ -68,7 +69,7 @@ class Outage(msgspec.Struct):
 class Outages:
     """The latest outage of each column of one source."""
 
-    __slots__ = ("_latest", "_waiting", "first_scan_ns", "open", "unsplit")
+    __slots__ = ("_latest", "_waiting", "backlogs", "first_scan_ns", "open", "unsplit")
 
     def __init__(self) -> None:
         self._latest: Final[dict[int, Outage | None]] = {}  # None: it has been filled
@@ -77,6 +78,7 @@ class Outages:
         # (end, column) of outages whose end has not been aggregated yet
         self.unsplit: list[tuple[int, int]] = []
         self.first_scan_ns: int | None = None
+        self.backlogs: Backlogs | None = None  # created at the first event that ends an outage
 
     def adopt(self, old: Outages, columns: Mapping[int, int]) -> None:
         """Carry over the outages of another layout. `columns` maps new columns to those in `old`."""
@@ -89,6 +91,11 @@ class Outages:
         self._waiting += [(moved[before], outage) for before, outage in old._waiting if before in moved]
         self.open.update([moved[before] for before in old.open if before in moved])
         self.unsplit += [(end_ns, moved[before]) for end_ns, before in old.unsplit if before in moved]
+        if old.backlogs is not None:
+            self.backlogs = self.backlogs or Backlogs()
+            self.backlogs.open.update(
+                {moved[at]: item for at, item in old.backlogs.open.items() if at in moved}
+            )
 
     def record_value(self, column: int, at_ns: int, quality: Quality, *, previous_ns: int) -> None:
         """Record a current value. `previous_ns` is the time of the previous value, or `LONG_AGO_NS`."""

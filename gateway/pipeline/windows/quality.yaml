@@ -69,18 +69,20 @@ counters:
     status: done
     proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
   a sliding delta alarms after an outage only with proof: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_sliding_delta_alarms_after_an_outage_only_with_proof]}
-  a backlog raises no alarm of a delta:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "Without `late`, the readings that a device or broker has buffered during a restart count in the span in which they arrive. Its `delta` is marked, but can raise a `high` alarm. If the backlog continues into the next span, that span is too high and good."
+  a backlog raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_backlog_gives_no_wrong_and_good_span_and_no_alarm]}
+  a leak within a backlog raises the alarm of a delta:
+    status: exempt
+    risk: lost
+    when: "Without `late`, the readings that a device or broker has buffered count in the span in which they arrive, which is marked. A leak among them raises an alarm only if the average of the outage does, and after a crash perhaps not at all."
     remedy: "Use `every` with `late`."
-  a crash in the first minute raises no alarm of a delta:
-    status: todo
-    kind: defect
+    why: "the spans in which they belong have been published"
+  a crash in the first minute raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm]}
+  a dropout across a crash raises no alarm without a saved reading:
+    status: exempt
     risk: wrong
-    when: "A new `delta` is first saved after a minute. After an earlier crash, a meter that wrongly reads 0 across the crash counts its whole reading when it returns. The result is marked, but can raise a `high` alarm."
+    when: "If a meter wrongly reads 0 across a crash and no earlier reading was saved or recorded, its whole reading counts when it returns. That concerns `over`, and the first minute of a new `delta` whose device already had windows. The result is marked, but can raise a `high` alarm."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
+    why: "a leak on a meter at 0 gives the same readings"
   a sum of inner spans raises no alarm after a crash:
     status: todo
     kind: defect
@@ -88,25 +90,21 @@ counters:
     when: "After a crash, the `sum` of a `delta` of several meters can contain the increase of the downtime without knowing that it began in an earlier span. It is marked, but can raise a `high` alarm."
     remedy: "Put the alarm on a `delta` with the longer span."
   a too fast rise of one summed meter is marked: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_as_it_marks_its_meter]}
-  a too fast rise of a summed meter is marked before it has shown its pace:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "In the `delta` of a sum, a too fast rise of one meter is exact if that meter has not counted since the last start or reload."
-    remedy: "Use a `delta` for each meter, and add these."
+  a too fast rise of a summed meter is marked before it has shown its pace: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_before_its_meter_has_shown_a_pace]}
   an extreme counts the bound that its input showed: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_an_extreme_includes_the_bound_that_its_input_showed]}
   every window counts what the known inputs justify:
     status: todo
     kind: defect
     risk: lost
-    when: "While an input is bad, the marked value with which a calculated tag raises its alarm is a gap for windows with `late`, and for all functions but `max` and `min`. These two count only a bound, not a result of `usable`. The window's own alarm can then be missing."
+    when: "While an input is bad, the marked value with which a calculated tag raises its alarm is a gap for all functions but `max` and `min`. These two count only a bound, not a result of `usable`. The window's own alarm can then be missing."
     remedy: "Put the alarm on the calculated tag."
-  a tag with prev knows of that outage:
+  a tag with prev knows of that outage: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_tag_with_prev_alarms_after_an_outage_only_with_proof]}
+  every tag with prev knows of that outage:
     status: todo
     kind: defect
     risk: wrong
-    when: "The `delta` of the span that ends an outage contains all that was counted during it. A tag with `prev` that uses such a result is marked, but can raise a `high` alarm."
-    remedy: "Put the alarm on a `delta` with the longer span."
+    when: "The `delta` of the span that ends an outage contains all that was counted during it. A running average or a count with `prev` keeps that estimate in its later, good results, which can raise a `high` alarm. So can a tag with `prev` that has a `scan` or other inputs."
+    remedy: "Use a window such as `mean`, or put the alarm on a `delta` with the longer span."
   a meter whose first reading is a wrong 0 is recognised:
     status: done
     proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]

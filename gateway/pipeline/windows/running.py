@@ -7,6 +7,7 @@ from math import isclose
 from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.delta import (
+    as_outage,
     has_open_drop,
     is_anchored,
     is_in_outage,
@@ -351,6 +352,19 @@ class RunningTag:
         """
         if self.sliding is None and self.function.is_ordered:
             self.before, self.state = join_states(self.function, self.before, self.state), None
+
+    def end_backlog(self, since_ns: int) -> None:
+        """Record that the steps of a `delta` so far are of buffered readings from `since_ns` on."""
+        if self.tag.function != "delta" or self.state is None:
+            return
+        if self.sliding is None:
+            self.before, self.state = as_outage(self.combined_state()), None
+        elif since_ns < self.begins_ns:  # a join keeps only the gap of the oldest step
+            state = join_states(self.function, self.sliding.all(), self.state)
+            self.state = as_outage(state, self.sliding.length)
+            self.reset_sliding()
+        else:
+            self.state = as_outage(self.state)
 
     def merge_outage_state(self, state: State) -> None:
         """Add what happened during the latest outage."""

@@ -9,7 +9,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
-from operator import is_
+from operator import is_, itemgetter
 from typing import Any, Final, TypeAlias
 
 from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, Times
@@ -18,6 +18,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType, with_device
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.pipeline.journal.span_summary import is_outage
+from gateway.pipeline.windows.backlogs import Backlogs
 from gateway.pipeline.windows.folding import Row, fold, fold_cells, pack_values
 from gateway.pipeline.windows.numeric_scans import NumericScans
 from gateway.pipeline.windows.outages import Event, Outages
@@ -32,6 +33,7 @@ LATE_NS: Final = NS_PER_S
 NEVER_READ: Final = BAD | NOT_YET_READ
 LONG_AGO_NS: Final = -(1 << 63)
 _HELD: Final[frozenset[int]] = frozenset()
+_EVENT_TIME: Final = itemgetter(0)
 
 
 @lru_cache(maxsize=256)
@@ -234,7 +236,7 @@ class Source:
     def add_stored_events(self, batch: Batch) -> None:
         """Add events that do not replace the current value."""
         if batch.source_time_ns is not None:
-            for event in sorted(self._events(batch, batch.monotonic_ns), key=_event_time):
+            for event in sorted(self._events(batch, batch.monotonic_ns), key=_EVENT_TIME):
                 self._add_late_event(*event)
 
     def _add_late_event(self, happened_ns: int, column: int, value: Value, quality: Quality) -> None:
@@ -274,9 +276,13 @@ class Source:
             # The replaced value keeps a nanosecond, so that an outage still marks its span.
             self._newest_ns[column] = happened_ns = dated_ns if dated_ns >= latest_ns else latest_ns + 1
             if outages is not None and (quality or outages.open or latest_ns == LONG_AGO_NS):
+                if (column in outages.open or latest_ns == LONG_AGO_NS) and not is_outage(quality):
+                    outages.backlogs = outages.backlogs or Backlogs()
+                    outages.backlogs.begin(column, dated_ns, now_ns)
                 outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
-            events.append((happened_ns, column, value, quality))
-        for happened_ns, column, value, quality in sorted(events, key=_event_time):
+            events.append((happened_ns, column, value, quality, dated_ns))
+        backlogs = None if outages is None else outages.backlogs
+        for happened_ns, column, value, quality, dated_ns in sorted(events, key=_EVENT_TIME):
             is_new = all(tag.begins_ns <= happened_ns for tag in self.columns[column])
             if batch.is_repeated:
                 is_new = False
@@ -284,6 +290,9 @@ class Source:
                 self._advance(happened_ns)
                 self._count(column, value, quality, happened_ns, is_late=False)
             self._append(happened_ns, column, value, quality, is_new=is_new)
+            if backlogs is not None and column in backlogs.open:
+                row_ns = self.rows[-1].from_ns
+                backlogs.add(column, self.columns[column], dated_ns=dated_ns, now_ns=now_ns, row_ns=row_ns)
 
     def _append(self, from_ns: int, column: int, value: Value, quality: Quality, *, is_new: bool) -> None:
         if self.rows:
@@ -335,7 +344,7 @@ class Source:
             outage.fill(self.columns.get(column, ()), self.clock_offset_ns)
 
     def _advance(self, until_ns: int) -> None:
-        """Aggregate the rows up to a time, splitting at the end of each outage."""
+        """Aggregate the rows up to a time, splitting at the end of each outage and backlog."""
         outages = self._outages
         if outages is not None and outages.unsplit:
             ended = sorted(outages.unsplit)
@@ -344,6 +353,12 @@ class Source:
                 self._fold_rows(end_ns)
                 for tag in self.columns.get(column, ()):
                     tag.end_outage()
+        if outages is not None and outages.backlogs is not None and outages.backlogs.unmarked:
+            for end_ns, column, begins_ns, since_ns in outages.backlogs.pop_until(until_ns):
+                self._fold_rows(end_ns)
+                for tag in self.columns.get(column, ()):
+                    if tag.begins_ns == begins_ns:
+                        tag.end_backlog(since_ns)
         self._fold_rows(until_ns)
 
     def _fold_rows(self, until_ns: int) -> None:
@@ -466,10 +481,6 @@ class Source:
                 # The first value may begin a backlog, whose steps belong to earlier spans.
                 if now_ns <= tag.begins_ns < batch.monotonic_ns and tag.function.carry is not None:
                     tag.mark_gap()
-
-
-def _event_time(event: tuple[int, int, Value, Quality]) -> int:
-    return event[0]
 
 
 def _from_ns(row: Row) -> int:

@@ -14,7 +14,6 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import REPLACED
 from gateway.pipeline.windows.group import Group
 from gateway.pipeline.windows.plan import WindowPlan
-from gateway.pipeline.windows.span_group import SpanGroup
 
 _OPEN_SIDES: Final = {"max": math.inf, "min": -math.inf}
 
@@ -26,12 +25,12 @@ class ShownBounds:
         # returns the infinity on the open side of a tag's value, if that is a bound
         self.open_side: Callable[[str, Value], Value] = lambda _name, _value: None
         # by calculated layout and its column: each group, with the column of its extreme
-        self.extremes: Final[dict[Layout, dict[int, list[tuple[SpanGroup, int]]]]] = {}
+        self.extremes: Final[dict[Layout, dict[int, list[tuple[Group, int]]]]] = {}
         for group in groups:
             for column, tag in enumerate(group.plan.tags):
                 source = group.plan.sources[tag.source]
                 is_calculated = source in plan.calculated and source not in plan.of_spans
-                if is_calculated and tag.function in _OPEN_SIDES and isinstance(group, SpanGroup):
+                if is_calculated and tag.function in _OPEN_SIDES:
                     self.extremes.setdefault(source, {}).setdefault(tag.column, []).append((group, column))
 
     def add_batch(self, batch: Batch) -> None:
@@ -43,5 +42,5 @@ class ShownBounds:
             side = self.open_side(batch.layout.points[at].name, value)
             for group, column in extremes[at]:
                 if side == _OPEN_SIDES[group.plan.tags[column].function]:
-                    group.running[column].merge_state((value,))
+                    group.add_extreme(column, value)
                     group.mark_partial(column)

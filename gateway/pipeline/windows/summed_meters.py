@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.aggregates.counter_steps import WRAP_PART, are_small_rises, is_steep
 from gateway.core.aggregates.meter import Meter, advance, dump_meter, load_meter, pass_over
-from gateway.core.aggregates.meter_pace import is_too_fast_for_span
+from gateway.core.aggregates.meter_pace import dwarfs
 from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
@@ -174,12 +174,12 @@ class SummedMeters:
             self.add_correction(total, Correction(amount, 1 if term.scope else new.jumps - old.jumps))
 
     def _mark_too_fast(self, number: _Number, old: Meter, reading: Any, now_ns: int) -> None:
-        """Make a rise an estimate in each sum for whose span it dwarfs the meter's own average."""
+        """Make a rise an estimate in each sum for whose span it dwarfs the meter's average, even one of 0."""
         assert number.since is not None
         since_ns, start = number.since
         for total, _ in number.terms:
             rest = (old.total - start) * min(1, self._span_ns(total, now_ns) / max(now_ns - since_ns, 1))
-            if is_too_fast_for_span(old.last, reading, old.last, reading, reading - old.last + rest):
+            if dwarfs(old.last, reading, max(rest, 0)):
                 self.add_correction(total, Correction(0, 1))
 
     def _highs(self, total: MeterSum, low: MeterTerm) -> Iterator[tuple[_Number, float]]:

@@ -171,6 +171,17 @@ class SpanSite:
                 self.read(meter, values)
             self.wait_until(self.now_s + 1)
 
+    def report(self, meter: str, at_s: float, energy: int) -> None:
+        columns, time_ns = (self._meters[meter].index["energy"],), _ns(at_s)
+        self._put(
+            meter,
+            values=(energy,),
+            columns=columns,
+            kind=BatchKind.EVENT,
+            cause=BatchCause.EVENT,
+            source_time_ns=time_ns,
+        )
+
     def late_peak(self, meter: str, at_s: float, value: int) -> None:
         columns = (self._meters[meter].index["peak"],)
         self._put(

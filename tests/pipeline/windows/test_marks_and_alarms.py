@@ -71,7 +71,9 @@ def test_a_sliding_delta_alarms_after_an_outage_only_with_proof(tmp_path, away_s
     assert [at_s for at_s, _ in site.alarm_changes][:1] == ([leak_s + 1] if leak else [])
 
 
-@pytest.mark.parametrize("span", ["every: 10s", "over: 10s", "every: 1m, so_far: true"])
+@pytest.mark.parametrize(
+    "span", ["every: 10s", "over: 10s", "every: 1m, so_far: true", "every: 10s, late: 1m"]
+)
 @pytest.mark.parametrize(("call", "limit", "peak"), [("max", "high: 200", 300), ("min", "low: 10", 5)])
 def test_an_extreme_includes_the_bound_that_its_input_showed(tmp_path, span, call, limit, peak):
     other = "min" if call == "max" else "max"
@@ -129,3 +131,111 @@ def test_a_sum_of_meters_with_the_same_spans_costs_a_peak_no_inner_span(tmp_path
     assert all(40 <= value <= 80 for start, value, _ in site.series("x/added") if start == 40)
     for name, right in (("x/short", 20), ("x/pair", 80), ("x/added", 80)):
         assert {value for start, value, quality in site.series(name) if start and not quality} == {right}
+
+
+@pytest.mark.parametrize("interruption", ["restart", "kill", "outage"])
+@pytest.mark.parametrize("per_s", [3, 8, 100])
+@pytest.mark.parametrize("span", ["every: 10s", "over: 10s"])
+def test_a_backlog_gives_no_wrong_and_good_span_and_no_alarm(tmp_path, interruption, per_s, span):
+    site, queue, leak_s = (
+        SpanSite(tmp_path, {"a/used": f"expr: delta(energy), {span}, alarm: {{high: 140}}"}),
+        [],
+        143,
+    )
+    for second in range(155):
+        queue.append((second, 50_000 + 10 * second + 200 * (second >= leak_s)))
+        if second == 23:
+            saved = site.saved() if interruption == "restart" else ()
+            site.read("a", None)
+        if 23 <= second < 77:
+            if interruption == "outage":
+                site.wait_until(second + 1)
+            continue
+        if second == 77 and interruption != "outage":
+            site.start(second, saved)
+            site.wait_until(second)
+        for _ in range(min(per_s, len(queue))):
+            site.report("a", *queue.pop(0))
+        site.wait_until(second + 1)
+    before_leak = [result for result in site.results()["a/used"] if result.published_s <= leak_s]
+    assert max(result.value for result in before_leak if not result.quality) == 100
+    assert before_leak[-1][1:3] == (100, 0)
+    assert site.alarm_changes[0][0] == (150 if "every" in span else leak_s + 1), site.series("a/used")
+
+
+def test_a_meter_that_is_always_late_has_good_spans_again(tmp_path):
+    site = SpanSite(tmp_path, {"a/used": "expr: delta(energy), every: 10s"})
+    for second in range(60):
+        site.report("a", second - 15, 50_000 + 10 * second)
+        site.wait_until(second + 1)
+    assert site.series("a/used")[2:] == [(start, 100, 0) for start in (20, 30, 40, 50)]
+
+
+@pytest.mark.parametrize("event", ["reload", "restart"])
+@pytest.mark.parametrize(("jump", "mark"), [(2000, 0), (100_000, MARKED)])
+def test_a_too_fast_rise_marks_a_sum_before_its_meter_has_shown_a_pace(tmp_path, event, jump, mark):
+    tags = {"x/sum": "expr: delta(a/energy + b/energy), every: 10s"}
+    site = SpanSite(tmp_path, tags)
+    for second in range(40):
+        if second == 22:
+            site.reload(tags) if event == "reload" else site.restart()
+        site.run(1, a={"energy": 80_000 + jump * (second >= 24)}, b={"energy": 900_000 + 10 * second})
+    assert site.series("x/sum")[-2:] == [(20, 100 + jump, mark), (30, 100, 0)]
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        'expr: "max(prev, used)", start: 0, alarm: {high: 140}',
+        "expr: used + prev(used), alarm: {high: 280}",
+        "expr: prev or used > 140, start: false, alarm: {when: true}",
+    ],
+)
+@pytest.mark.parametrize("event", [None, "reload", "restart"])
+def test_a_tag_with_prev_alarms_after_an_outage_only_with_proof(tmp_path, keys, event):
+    tags = {"a/used": "expr: delta(energy), every: 10s", "a/figure": keys}
+    site = SpanSite(tmp_path, tags)
+    for second in range(115):
+        if event and second == 75:
+            site.reload(tags) if event == "reload" else site.restart()
+        energy = 50_000 + 10 * second + 100 * (second >= 103)
+        site.run(1, a=None if 24 <= second < 65 else {"energy": energy})
+    assert [at_s for at_s, _ in site.alarm_changes][:1] == [110]
+
+
+@pytest.mark.parametrize("saved_s", [None, 5, 25, 45, 62, 78])
+@pytest.mark.parametrize(
+    ("killed_s", "off_s"), [(79, 3), (79, 14), (83, 1), (83, 14), (83, 30), (93, 1), (93, 50)]
+)
+def test_a_sum_of_inner_spans_alarms_after_a_crash_only_with_proof(tmp_path, saved_s, killed_s, off_s):
+    tags = {
+        "x/short": "expr: delta(a/energy + b/energy), every: 10s",
+        "x/added": "expr: sum(short), every: 40s, alarm: {high: 85}",
+    }
+    site, file = CommittingSite(tmp_path, tags), []
+    while (second := int(site.now_s)) < 245:
+        if second == saved_s:
+            file = site.saved()
+            site.windows.take_unsaved()
+        if second == killed_s:
+            site.stopped_ns = site.clock.wall_ns()
+            site.start(second + off_s, [*file, *site.windows.take_unsaved()])
+            continue
+        site.run(1, a={"energy": 50_000 + second + 10 * (second > 210)}, b={"energy": 90_000 + second})
+    assert [at_s for at_s, _ in site.alarm_changes][:1] == [240], (
+        site.series("x/short"),
+        site.series("x/added"),
+    )
+
+
+def test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm(tmp_path):
+    site, file = SpanSite(tmp_path, {"a/used": "expr: delta(energy), every: 10s, alarm: {high: 140}"}), []
+    for second in range(50):
+        if site.windows.pop_finished_ns() > 60 * SECOND:  # otherwise it waits for the regular save
+            file = site.saved()
+        if second == 15:
+            site.stopped_ns = site.clock.wall_ns()
+            site.start(second, file)
+        energy = 50_000 + 10 * second + 200 * (second >= 43)
+        site.run(1, a={"energy": 0 if 12 <= second < 24 else energy})
+    assert site.alarm_changes[0][0] == 50

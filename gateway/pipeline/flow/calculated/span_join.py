@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, all_columns, columns_of
-from gateway.core.point import Layout
-from gateway.core.quality import BAD, NOT_YET_READ, SPAN_START
+from gateway.core.point import Layout, Value
+from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, SPAN_START
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause, RunningSpans, StateSnapshot, Total, by_identity
 from gateway.pipeline.flow.calculated.span_series import Arrival, SpanSeries, evaluate
@@ -46,6 +46,8 @@ class SpanJoin:
             if layout.is_of_spans
             for column, point in enumerate(layout.points)
         }
+        self._numbers: Final = {name: number for number, name in enumerate(self._names)}
+        self.proven_input: Callable[[str, Value], Value] = lambda _name, _value: None  # as `proven`
         self.is_unsaved = False  # as in `Evaluator`
         self._changed: set[int] = set()  # series with new inputs
         self._unsaved: Final[set[int]] = set()  # as in `Evaluator`
@@ -65,17 +67,22 @@ class SpanJoin:
             if arrival is None or arrival.start_ns != start_ns:
                 time_quality = item_at(batch.time_quality, row) | SPAN_START
                 arrival = Arrival(start_ns, batch.cause, time_quality, batch.received_ns, batch.monotonic_ns)
-            is_first |= self._pass_on(
-                names[column], (batch.values[row], item_at(batch.quality, row)), arrival
-            )
+            value, quality = batch.values[row], item_at(batch.quality, row)
+            proven = self.proven_input(names[column], value) if quality & PARTIAL else None
+            is_first |= self._pass_on(names[column], (value, quality), arrival, proven)
         return is_first
 
-    def _pass_on(self, name: str, value: ValueAndQuality, arrival: Arrival) -> bool:
+    def proven(self, name: str, value: Value) -> Value:
+        """Return what the readings prove if the current value of a tag is an estimate, or else None."""
+        result, proven = self._series[self._numbers[name]].proven() if name in self._numbers else (None, None)
+        return proven if result == value else None
+
+    def _pass_on(self, name: str, value: ValueAndQuality, arrival: Arrival, proven: Value) -> bool:
         if arrival.cause is not BatchCause.HISTORY:
             self._current[name] = value
         is_first = False
         for number, position in self._users.get(name, ()):
-            is_first |= self._series[number].add(position, value, arrival)
+            is_first |= self._series[number].add(position, value, arrival, proven)
             self._changed.add(number)
         return is_first
 
@@ -107,7 +114,7 @@ class SpanJoin:
                     if user not in self._changed:
                         self._changed.add(user)
                         heapq.heappush(queue, user)
-                self._pass_on(name, result, arrival)
+                self._pass_on(name, result, arrival, series.proven(arrival.start_ns)[1])
                 if series.point.is_saved:
                     self._unsaved.add(number)
             if series.is_pending:

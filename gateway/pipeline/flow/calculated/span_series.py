@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.core.batch import BatchCause
 from gateway.core.clock import NS_PER_S
+from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
 from gateway.pipeline.flow.calculated.kept_counts import is_sum
@@ -43,6 +44,9 @@ class _Span(msgspec.Struct, gc=False):
     result: ValueAndQuality | None = None
     memory: Memory | None = None  # after this span
     input_quality: Quality = 0
+    proven_inputs: dict[int, Value] = {}  # what the readings prove of the estimates, by position
+    proven: Value = None  # the result for those, if it is an estimate
+    proven_memory: Memory | None = None  # likewise, while `memory` contains an estimate
 
 
 class SpanSeries:
@@ -63,8 +67,11 @@ class SpanSeries:
         """Whether a span is waiting for inputs or for its calculation."""
         return self._changed_ns is not None
 
-    def add(self, position: int, value: ValueAndQuality, arrival: Arrival) -> bool:
-        """Store the result of one input, and return whether its span had no result yet."""
+    def add(self, position: int, value: ValueAndQuality, arrival: Arrival, proven: Value = None) -> bool:
+        """Store the result of one input, and return whether its span had no result yet.
+
+        `proven` is what the readings prove if it is an estimate.
+        """
         spans, start_ns = self._spans, arrival.start_ns
         if arrival.cause is not BatchCause.HISTORY:
             if start_ns < self._latest_ns[position]:  # the clock was set back, so start times will repeat
@@ -83,6 +90,9 @@ class SpanSeries:
         elif span.arrival.cause is BatchCause.INTEGRITY:
             span.arrival = arrival
         span.inputs[position], span.is_changed = value, True
+        span.proven_inputs.pop(position, None)
+        if proven is not None:
+            span.proven_inputs[position] = proven
         if self._changed_ns is None or start_ns < self._changed_ns:
             self._changed_ns = start_ns
         return span.result is None
@@ -118,6 +128,7 @@ class SpanSeries:
                 for source, value in zip(self.point.inputs, span.inputs, strict=True)
             ]
             result = self._with_memory(index, inputs) if is_stateful else evaluate(self.point, inputs)
+            self._prove(index, inputs, result)
             if is_unsaved and self.point.is_total and not is_repeated:  # a repetition keeps its quality
                 result = result[0], worst(result[1], UNCERTAIN)
             is_new = span.is_changed or result != span.result
@@ -173,6 +184,41 @@ class SpanSeries:
         if quality & PARTIAL and self.point.is_total and memory.result != before:
             memory.is_partial = not is_sum(self.point.shown.expression.tree)
         return result
+
+    def _prove(self, index: int, inputs: Sequence[ValueAndQuality], result: ValueAndQuality) -> None:
+        """Repeat the calculation of a span with what the readings prove. In a sum, estimates add up."""
+        point, span, before = self.point, self._spans[index], self._before(index)
+        span.proven, span.proven_memory = None, None if before is None else before.proven_memory
+        if span.input_quality & BAD:
+            return
+        memory, span.proven_memory = copy(span.proven_memory), None
+        if not result[1] & PARTIAL or (point.is_total and is_sum(point.shown.expression.tree)):
+            return
+        estimates = {at: value for at, value in span.proven_inputs.items() if inputs[at] is span.inputs[at]}
+        proven = [(estimates.get(at, value), quality) for at, (value, quality) in enumerate(inputs)]
+        if span.memory is None:
+            span.proven = evaluate(point, proven)[0] if estimates else None
+            return
+        sample = msgspec.structs.replace(span.memory.sample, values=tuple([value for value, _ in proven]))
+        if before is None or before.memory is None or self._is_counted(span.arrival):
+            is_doubtful = self._saved is not None and self._saved.is_partial  # its proof is not saved
+            start = point.start if is_doubtful or self._saved is None else saved_value(point, self._saved)
+            memory = Memory(point, start, sample) if estimates or is_doubtful else None
+        elif memory is None and estimates:
+            memory = copy(before.memory)
+        if memory is not None:
+            span.proven = memory.update(sample, 0)[0]
+            span.proven_memory = memory if estimates or span.proven != result[0] else None
+            if "prev" in point.names and isinstance(span.proven, bool):  # a latch keeps the estimate
+                span.memory.is_partial = span.proven != result[0]
+
+    def proven(self, start_ns: int | None = None) -> tuple[Value, Value]:
+        """Return the result of a span or the latest one, and what is proven of it if it is an estimate."""
+        spans = self._spans
+        span = self._before(
+            len(spans) if start_ns is None else bisect_left(spans, start_ns + 1, key=_start_ns)
+        )
+        return (None, None) if span is None or span.result is None else (span.result[0], span.proven)
 
     def _is_counted(self, arrival: Arrival) -> bool:
         """Return whether the saved value includes a span."""
@@ -252,6 +298,7 @@ class SpanSeries:
         for span in (self._base, *self._spans):
             if span is not None and span.memory is not None:
                 span.memory = span.memory.for_point(point)
+                span.proven_memory = span.proven_memory and span.proven_memory.for_point(point)
         return True
 
 

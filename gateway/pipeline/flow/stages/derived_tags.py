@@ -166,6 +166,8 @@ class DerivedTags:
         if windows is not None:
             windows.update_inputs = self._update_window_inputs
             windows.connect(lambda: self._hub.image, self.proven_value)
+            if self._spans is not None:
+                self._spans.join.proven_input = windows.proven
         names = set() if windows is None else set(windows.counted_inputs)
         for point in reversed(self.calculated.plan.points) if self.calculated else ():
             if "prev" in point.names or point.shown.point.name in names:
@@ -398,6 +400,8 @@ class DerivedTags:
         slots = None if self.calculated is None else self.calculated.network.slots
         if slots and (slot := slots.of.get(name)) in slots.bounds and slot not in slots.hidden:
             return slots.bounds[slot][1]
+        if self._spans is not None and (proven := self._spans.join.proven(name, value)) is not None:
+            return proven
         return None if self.windows is None else self.windows.proven(name, value)
 
     def snapshot(self, cause: Cause) -> StateSnapshot:
