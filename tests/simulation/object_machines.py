@@ -40,7 +40,9 @@ from tests.cluster.storage.local_authorizer import LocalApplication
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.support.virtual_time import now_ns
 
-CLOCK = SimpleNamespace(monotonic_ns=now_ns, wall_ns=lambda: 1_800_000_000 * 10**9 + now_ns())
+CLOCK = SimpleNamespace(
+    monotonic_ns=now_ns, wall_ns=lambda: (1_800_000_000 + CLOCK.skipped_s) * 10**9 + now_ns(), skipped_s=0
+)
 CALL = SimpleNamespace(application=LocalApplication(), authorise=lambda *_: None)
 
 
@@ -137,6 +139,7 @@ class Machine:
     def __init__(self, number: int, store: StoreEngine) -> None:
         self.number = number
         self.disk = MemoryChunks()
+        self.settings = ObjectSettings()
         self.objects: ObjectStorage | None = None  # None while the machine is off
         self.report = ObjectState()  # the last one that the gateway received
         self.tasks: list[asyncio.Task[None]] = []
@@ -152,7 +155,7 @@ class Machine:
                 self._indexer,
                 directory=Path("/nonexistent"),
                 member=str(self.number),
-                settings=ObjectSettings(),
+                settings=self.settings,
                 files=self._store,
                 clock=CLOCK,
             )
@@ -256,6 +259,7 @@ def simulated_surroundings(machines: dict[int, Machine], chance: Random) -> Iter
             stack.enter_context(patch.object(module, "GROUPS", (range(128), range(128, 256))))
         stack.enter_context(patch.object(index, "open_database", open_index))
         stack.enter_context(patch.object(space, "FOLDERS", 1))
+        stack.enter_context(patch.object(CLOCK, "skipped_s", 0))
         stack.enter_context(
             patch.object(grpc.aio, "insecure_channel", lambda to, *_, **__: Line(machines[int(to)], chance))
         )

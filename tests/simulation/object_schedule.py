@@ -4,7 +4,8 @@ The law: whatever was acknowledged stays readable after as many failures as the 
 moment. Every half second, the promise of every member is compared with the disks. The schedule
 also destroys as many machines as a status allows, and in the end every object must be downloaded intact.
 
-Meanwhile objects are deleted from disks that are short of space; see `object_deletions.py`.
+Meanwhile objects are deleted from disks that are short of space; see `object_deletions.py`. Last, the
+cluster moves to S3; see `object_moves.py`.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from gateway.core.errors import GatewayError
 from gateway.pipeline.views.source import ClusterView, MemberView
 from tests.simulation.object_deletions import Deletions
 from tests.simulation.object_machines import Machine, SlowStore, simulated_surroundings
+from tests.simulation.object_moves import move_to_s3
 from tests.support.virtual_time import now_ns, run
 
 LAG_S = 6.0  # the status may take this long to include a new object or a damaged copy
@@ -246,6 +248,8 @@ class Schedule:
             background[2].cancel()
             await self.check_end()
             await self.deletions.check_end()
+            background[0].cancel()
+            await move_to_s3(self)
         finally:
             for task in background:
                 task.cancel()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from contextlib import nullcontext
 
@@ -14,7 +15,7 @@ from gateway.cluster.storage.api.removal import MoveProgress
 from gateway.cluster.storage.components import object_warnings
 from gateway.cluster.storage.objects.census import REFRESH_S
 from gateway.cluster.storage.objects.disk import ChunkDisk
-from gateway.cluster.storage.objects.members import ChunkHolder, Members
+from gateway.cluster.storage.objects.members import ChunkHolder, Members, rank
 from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.repair import Repair
 from tests.simulation.object_machines import simulated_surroundings
@@ -122,6 +123,48 @@ def test_a_damaged_copy_that_could_not_be_replaced_is_not_counted_after_a_restar
     on_an_idle_cluster(story)
     [(failures, copies)] = promises
     assert failures < copies
+
+
+def test_a_removal_hands_over_a_chunk_whose_other_copy_is_damaged_unnoticed():
+    async def story(schedule):
+        stored = schedule.stored["pictures/0"]
+        leaving, staying = sorted(schedule.holders(stored))
+        schedule.machines[staying].disk.chunks[stored.digest] = b"damaged"
+        while not (progress := await schedule.machines[1].move_chunks(leaving)).is_done:
+            assert not progress.error
+        assert schedule.holders(stored) - {leaving}
+
+    on_an_idle_cluster(story)
+
+
+def test_a_removal_fails_if_the_copies_cannot_be_read_back():
+    async def story(schedule):
+        stored = schedule.stored["pictures/0"]
+        leaving = min(schedule.holders(stored))
+        for number in {1, 2, 3} - {leaving}:
+            disk = schedule.machines[number].disk
+            disk.chunks.pop(stored.digest, None)
+            disk.keep = lambda *_: None
+        while not (progress := await schedule.machines[1].move_chunks(leaving)).error:
+            assert not progress.is_done
+        assert "cannot be read back" in progress.error
+
+    on_an_idle_cluster(story)
+
+
+@pytest.mark.parametrize("are_others_damaged", [False, True])
+def test_a_surplus_copy_is_removed_only_if_the_others_are_intact(are_others_damaged):
+    async def story(schedule):
+        stored = schedule.stored["pictures/0"]
+        last = max(schedule.running(), key=lambda machine: rank(stored.digest, str(machine.number)))
+        for machine in schedule.running():
+            is_damaged = are_others_damaged and machine is not last
+            machine.disk.chunks[stored.digest] = b"damaged" if is_damaged else stored.content
+        last.disk.age_s = lambda *_, **__: math.inf
+        await last.objects.upkeep._remove_surplus({stored.digest})
+        assert (stored.digest in last.disk.chunks) == are_others_damaged
+
+    on_an_idle_cluster(story)
 
 
 async def do_nothing(*_arguments, **_options):

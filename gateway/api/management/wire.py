@@ -218,6 +218,7 @@ class S3Settings(msgspec.Struct, frozen=True, array_like=True):
     access_key: str
     secret: str
     ca: bytes = b""  # PEM; empty: use the system's certificate authorities
+    virtual_hosted: bool = False
 
 
 class SitesSettings(msgspec.Struct, frozen=True, array_like=True):
@@ -276,6 +277,7 @@ class Redundancy(msgspec.Struct, frozen=True, array_like=True):
     survives: int | None = None  # servers that may fail now; None if the store does not report it
     absent: tuple[str, ...] = ()  # the names or addresses of those that do not serve
     missing_replicas: int = 0  # listed servers that are not set up to hold the keys
+    unlisted: tuple[str, ...] = ()  # the addresses of servers that may have replaced the absent ones
 
 
 class ExternalStore(msgspec.Struct, frozen=True, array_like=True):

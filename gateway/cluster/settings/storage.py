@@ -120,6 +120,9 @@ class S3Section(Model):
         None,
         description="CA certificates that verify the store (PEM). Default: the system's CA certificates.",
     )
+    virtual_hosted: bool = Field(
+        False, description="Put the bucket before the host name of `url`, instead of into the path."
+    )
 
 
 class StorageSection(Model):

@@ -103,6 +103,7 @@ def _s3_settings(section: S3Section) -> S3Settings:
         access_key=section.access_key,
         secret=_secret(section.secret_file),
         ca=_read(section.ca),
+        virtual_hosted=section.virtual_hosted,
     )
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from gateway.api.management.wire import ExternalStore, StorageSettings
 from gateway.cluster.storage.engine import Engine, RedundantEngine
 from gateway.cluster.storage.health import HealthService
-from gateway.cluster.storage.objects.s3_bucket import S3Bucket
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket, probe_bucket
 from gateway.core.clock import Clock
 from gateway.core.contracts.abilities import implements
 from gateway.core.errors import StorageError
@@ -56,8 +56,7 @@ def create_monitors(
         yield StoreMonitor(name, partial(_probe_engine, name, engine, health), MONITOR_S)
     if settings.s3 is not None:
         bucket = S3Bucket(settings.s3, clock, timeout_s=S3_TIMEOUT_S, tries=S3_TRIES)
-        path = f"{settings.cluster}/probes/{settings.member}"
-        yield StoreMonitor("S3", partial(_probe_s3, bucket, path, health), S3_MONITOR_S)
+        yield StoreMonitor("S3", partial(_probe_s3, bucket, settings, health), S3_MONITOR_S)
 
 
 async def _probe_engine(name: str, engine: RedundantEngine, health: HealthService) -> ExternalStore:
@@ -68,21 +67,16 @@ async def _probe_engine(name: str, engine: RedundantEngine, health: HealthServic
     return ExternalStore(name, health.write_error, redundancy)
 
 
-async def _probe_s3(bucket: S3Bucket, path: str, health: HealthService) -> ExternalStore:
-    result = await asyncio.to_thread(_write_and_read, bucket, path)
+async def _probe_s3(bucket: S3Bucket, settings: StorageSettings, health: HealthService) -> ExternalStore:
+    result = await asyncio.to_thread(_write_and_read, bucket, settings.cluster, settings.member)
     health.content_error = result.error
     return result
 
 
-def _write_and_read(bucket: S3Bucket, path: str) -> ExternalStore:
-    """Make the requests that an upload and a download need, and list the probes of all members."""
-    folder = f"{path.rpartition('/')[0]}/"
+def _write_and_read(bucket: S3Bucket, cluster: str, member: int) -> ExternalStore:
     try:
-        bucket.put(path, b"probe")
-        if bucket.get(path) != b"probe" or path not in (names := list(bucket.names(folder))):
-            return ExternalStore("S3", f"{path} was written, but cannot be read back")
+        return ExternalStore("S3", writers=probe_bucket(bucket, cluster=cluster, member=str(member)))
     except StorageError as error:
         return ExternalStore("S3", str(error))
     finally:
         bucket.close()
-    return ExternalStore("S3", writers=tuple([name.removeprefix(folder) for name in names]))

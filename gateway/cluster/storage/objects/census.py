@@ -43,6 +43,7 @@ REFRESH_REST_FACTOR: Final = 200  # the pause is also at least this many times t
 LATE_S: Final = 3.5  # a count that has stalled for this long promises nothing
 OUTDATED_S: Final = 60.0  # a count that has stalled for this long is no longer reported
 SAMPLE_CHUNKS: Final = 3  # chunks that are looked up in a bucket every `REFRESH_S`
+MOVED_S: Final = 15.0  # delay of the count after a move or start, in which other members report their moves
 LOST_NAMES_MAX: Final = 20  # names in the status; `gateway cluster verify` lists the others
 
 
@@ -89,12 +90,14 @@ class Census:
         self._logged_lost = 0
         self._sample_ns = 0  # when the next sample is due
         self._suspects: list[bytes] = []  # the chunks of the last sample that were missing
+        self._moved_ns: int | None = clock.monotonic_ns()  # the end of a move that is yet to be verified
 
     async def run(self, *, is_all_in_bucket: Callable[[], bool] | None = None) -> None:
         """Keep the count up to date, until cancelled.
 
         With S3, `is_all_in_bucket` returns whether all members have moved their chunks. A count lists the
-        whole bucket, so it is made only after a download or a sample has failed, and while chunks are lost.
+        whole bucket, so it is made only after a start or a move, after a download or a sample has failed,
+        and while chunks are lost.
         """
         last_error = ""
         while True:
@@ -127,7 +130,10 @@ class Census:
             self._replicas.has_failed_download = False
             await self.count_all()
         elif not is_all_in_bucket():
-            self._suspects = []
+            self._suspects, self._moved_ns = [], self._clock.monotonic_ns()
+        elif self._moved_ns is not None and self._clock.monotonic_ns() - self._moved_ns > MOVED_S * NS_PER_S:
+            await self.count_all()
+            self._moved_ns = None
         elif not is_known and self._clock.monotonic_ns() >= self._sample_ns:
             await self._check_sample()
 

@@ -195,13 +195,14 @@ class Repair:
             survey = await self._census.survey(await self._census.used_chunks(group, unindexed), claim=True)
             leaving = members.leaving() | {name}
             for digest, holders in survey.holders.items():
-                if holders - leaving:
-                    continue
                 if name in holders:
-                    await self._copy_chunk(digest, holders, copies=1)
+                    try:
+                        move.moved += await self._hand_over(digest, holders, leaving)
+                    except GatewayError:
+                        if digest in await self._census.used_chunks(group, unindexed):  # else it was freed
+                            raise
                     await renew_mark()
-                    move.moved += 1
-                elif name not in survey.responded:
+                elif holders <= leaving and name not in survey.responded:
                     unknown += 1
             await renew_mark()
         if move.moved:
@@ -212,6 +213,15 @@ class Repair:
                 "platform does not respond: start that, or run `gateway cluster drain --undo` there"
             )
         _log.info("no object depends on a leaving member", extra={"member": name, "moved": move.moved})
+
+    async def _hand_over(self, digest: bytes, holders: Holders, leaving: Holders) -> bool:
+        """Read a chunk back from a member that stays. Return whether it had to be copied there first."""
+        if await self._replicas.is_intact_on(digest, holders - leaving):
+            return False
+        await self._copy_chunk(digest, holders & leaving, copies=1)
+        if not await self._replicas.is_intact_on(digest, self._members.available() - leaving):
+            raise GatewayError(f"chunk {digest.hex()} was copied to another member, but cannot be read back")
+        return True
 
     async def _mark_as_leaving(self, name: str) -> None:
         outcome = await self._engine.change(Put(LEAVING + name.encode(), b""))

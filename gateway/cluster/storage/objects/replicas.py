@@ -6,12 +6,13 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from typing import Final, TypeAlias
 
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_UNAVAILABLE
 from gateway.cluster.storage.objects.disk import ChunkDisk
-from gateway.cluster.storage.objects.members import ChunkHolder, Members, rank
+from gateway.cluster.storage.objects.members import ChunkHolder, Members, MemberUnavailableError, rank
 from gateway.core.errors import GatewayError, StorageError, StorageFull
 
 _log = logging.getLogger("gateway.storage")
@@ -157,6 +158,17 @@ class Replicas:
             raise GatewayError(f"chunk {digest.hex()} is not intact on any reachable member")
         await self._replicate(digest, data, targets, held=len(candidates) - len(targets), copies=copies)
         return len(data)
+
+    async def is_intact_on(self, digest: bytes, names: Collection[str], *, copies: int = 1) -> bool:
+        """Return whether a chunk can be read back from `copies` of these members.
+
+        Call this before any other copy is given up: a member lists a chunk until it notices the damage.
+        """
+        for holder in self._targets_without((), digest):
+            if copies and self._name_of(holder) in names:
+                with suppress(MemberUnavailableError):
+                    copies -= await holder.read(digest) is not None
+        return not copies
 
     async def _fetch(self, digest: bytes) -> bytes | None:
         for holder in self.members.rank_for_chunk(digest):

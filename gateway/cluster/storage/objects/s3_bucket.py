@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import hmac
 import re
@@ -29,6 +30,8 @@ _BYTES_PER_S_MIN: Final = 1000
 _FULL: Final = re.compile(rb"<Code>(QuotaExceeded|InsufficientStorage|InsufficientCapacity)</Code>")
 _REASON: Final = re.compile(rb"<Code>([^<]*)</Code>(?:.*?<Message>([^<]*)</Message>)?", re.DOTALL)
 _KEY: Final = re.compile(rb"<Key>([^<]+)</Key>")
+_NEXT_PAGE: Final = re.compile(rb"<NextContinuationToken>([^<]+)<")
+_RETRIED_STATUSES: Final = frozenset({408, 429, *range(500, 600)})
 
 
 class S3Bucket:
@@ -45,7 +48,8 @@ class S3Bucket:
         self._tries: Final = tries
         self._settings: Final = settings
         self._clock: Final = clock
-        self._host: Final = parts.netloc
+        self._host: Final = f"{settings.bucket}.{parts.netloc}" if settings.virtual_hosted else parts.netloc
+        self._root: Final = "" if settings.virtual_hosted else f"/{settings.bucket}"
         self._tls: Final = verifying_context(pem=settings.ca) if parts.scheme == "https" else None
         self._connections: Final[dict[int, BoundedHttp]] = {}  # one per thread
 
@@ -57,16 +61,17 @@ class S3Bucket:
 
     def put(self, name: str, data: bytes) -> None:
         """Store an object. It is durable on return, provided that the S3 store honours its guarantees."""
-        self._request("PUT", name, data=data)
+        checksum = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
+        self._request("PUT", name, data=data, headers={"content-md5": checksum})
 
     def get(self, name: str) -> bytes | None:
         """Return an object's content, or None if it does not exist."""
-        return self._request("GET", name)
+        return self._request("GET", name, may_be_absent=True)
 
     def copy(self, source: str, name: str) -> bool:
         """Copy an object within the bucket. Return False if `source` does not exist."""
         headers = {"x-amz-copy-source": f"/{self._settings.bucket}/{source}"}
-        body = self._request("PUT", name, headers=headers)
+        body = self._request("PUT", name, headers=headers, may_be_absent=True)
         # S3 may send status 200 and then report an error in the body
         if body is not None and b"<Error>" in body:
             raise self._error_for(200, body)
@@ -74,20 +79,27 @@ class S3Bucket:
 
     def remove(self, name: str) -> None:
         """Delete an object, if it exists."""
-        self._request("DELETE", name)
+        self._request("DELETE", name, may_be_absent=True)
 
     def names(self, prefix: str, *, after: str = "") -> Iterator[str]:
         """Yield the object names that start with `prefix` and sort after `after`, in order."""
+        query = {"list-type": "2", "prefix": prefix} | ({"start-after": after} if after else {})
         while True:
-            query = {"list-type": "2", "prefix": prefix} | ({"start-after": after} if after else {})
-            body = self._request("GET", "", query=query)
-            if body is None:
-                raise StorageError(f"{self._settings.url}: bucket {self._settings.bucket} not found")
-            names = [key.decode() for key in _KEY.findall(body)]
+            body = self._request("GET", "", query=query) or b""
+            names = [key.decode(errors="replace") for key in _KEY.findall(body)]
+            if b"</ListBucketResult>" not in body or not all(name.startswith(prefix) for name in names):
+                raise StorageError(
+                    f"{self._settings.url} did not list the bucket {self._settings.bucket} as S3 does: "
+                    "check the address and the port"
+                )
             yield from names
-            if b"<IsTruncated>true" not in body or not names:
+            if b"<IsTruncated>true" not in body:
                 return
-            after = names[-1]
+            matched = _NEXT_PAGE.search(body)  # also after an empty page
+            token = unescape(matched[1].decode(errors="replace")) if matched else ""
+            if token in {"", query.get("continuation-token")}:
+                raise StorageError(f"{self._settings.url} sent a partial listing without a new page token")
+            query["continuation-token"] = token
 
     def _request(
         self,
@@ -97,8 +109,10 @@ class S3Bucket:
         data: bytes = b"",
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
+        may_be_absent: bool = False,
     ) -> bytes | None:
-        path = f"/{self._settings.bucket}" + (f"/{name}" if name else "")
+        """Return the response's body, or None if `may_be_absent` and S3 itself reports a missing object."""
+        path = f"{self._root}/{name}" if name else self._root or "/"
         query_string = "&".join(
             f"{key}={quote(value, safe='-_.~')}" for key, value in sorted((query or {}).items())
         )
@@ -115,12 +129,12 @@ class S3Bucket:
             else:
                 if status < 300:
                     return body
-                if status == 404:
-                    if b"NoSuchBucket" in body:
-                        raise self._error_for(status, body)
+                if status == 404 and may_be_absent and b"<Code>NoSuchKey</Code>" in body:
                     return None
-                if status < 500 or not retries_left or _FULL.search(body):
+                is_transient = status in _RETRIED_STATUSES or b"<Code>RequestTimeout</Code>" in body
+                if not is_transient or not retries_left or _FULL.search(body):
                     raise self._error_for(status, body)
+                self._drop_connection()  # the server may not have read the whole request
             time.sleep(0.1 * (self._tries - retries_left))
         raise AssertionError
 
@@ -171,3 +185,16 @@ class S3Bucket:
             f"Credential={settings.access_key}/{scope}, SignedHeaders={names}, Signature={signature}"
         )
         return signed_headers | {"authorization": f"AWS4-HMAC-SHA256 {credentials}"}
+
+
+def probe_bucket(bucket: S3Bucket, *, cluster: str, member: str) -> tuple[str, ...]:
+    """Make the requests that an upload and a download need. Return the members that have done so.
+
+    Raises `StorageError`.
+    """
+    prefix = f"{cluster}/probes/"
+    bucket.put(prefix + member, b"probe")
+    members = tuple([name.removeprefix(prefix) for name in bucket.names(prefix)])
+    if member not in members or bucket.get(prefix + member) != b"probe":
+        raise StorageError(f"{prefix}{member} was written, but cannot be read back")
+    return members

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunkError, digest_of
-from gateway.cluster.storage.objects.s3_bucket import S3Bucket
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket, probe_bucket
 from gateway.core.clock import Clock
-from gateway.core.errors import StorageFull
+from gateway.core.errors import StorageError, StorageFull
 from gateway.core.probation import Probation
 
 _NAME: Final = re.compile(r"([0-9a-f]{64})\.[0-9]+")
@@ -39,6 +41,7 @@ class S3Chunks:
         self.probation: Final = probation or Probation()
         self.local_writes = 0  # chunks that `keep` has also written to `local_files`
         self._bucket: Final = bucket
+        self._cluster: Final = cluster
         self._root: Final = f"{cluster}/chunks"
         self._owners: Final = f"{cluster}/owners/"
         self._clock: Final = clock
@@ -52,6 +55,10 @@ class S3Chunks:
         """Close the connections. Call this only when no thread is making requests."""
         self._bucket.close()
 
+    def probe(self, member: str) -> None:
+        """Raise `StorageError` unless the bucket stores, lists and returns an object."""
+        probe_bucket(self._bucket, cluster=self._cluster, member=member)
+
     def keep(self, digest: bytes, data: bytes) -> None:
         """Store a chunk durably. On probation it is also stored locally, where a rollback finds it."""
         self._upload(digest, data)
@@ -61,21 +68,53 @@ class S3Chunks:
                 self.local_writes += 1
 
     def _upload(self, digest: bytes, data: bytes) -> None:
-        self._bucket.put(self._name_for_today(digest), data)
-        self._remove_older(digest)
+        self._store(digest, lambda name: self._bucket.put(name, data))
 
-    def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:
-        """Return a chunk, or None if it does not exist. See `ChunkFiles.read`."""
-        data = self._bucket.get(self._name_for_today(digest))
-        for _ in range(TRIES):
-            if data is not None or not (names := self._names(digest)):
-                break
-            data = self._bucket.get(names[-1])
-        if data is None:
-            return self.local_files.read(digest, checked=checked)
-        if checked and digest_of(data) != digest:
+    def _store(self, digest: bytes, write: Callable[[str], object]) -> None:
+        """Give a chunk today's name with `write`, and remove its older names.
+
+        Every write of a chunk passes here. Once this returns, the chunk was read back and found in the
+        listing, so the caller may delete its own copy. An intact copy is never overwritten.
+        """
+        today = self._name_for_today(digest)
+
+        def is_intact() -> bool:
+            return (data := self._bucket.get(today)) is not None and digest_of(data) == digest
+
+        is_stored = is_intact()
+        if not is_stored:
+            write(today)
+            is_stored = is_intact()
+        if not is_stored or today not in (names := self._names(digest)):
+            raise StorageError(f"{today} was written to the S3 store, but cannot be read back")
+        for name in names[: names.index(today)]:
+            self._bucket.remove(name)
+
+    def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:  # noqa: ARG002 - see below
+        """Return a chunk from the disk or else the bucket, or None. See `ChunkFiles.read`.
+
+        The digest is always verified, because it decides which copy is returned.
+        """
+        try:
+            data = self.local_files.read(digest)
+        except DamagedChunkError:
+            if (data := self._read_shared(digest)) is None:
+                raise
+        return self._read_shared(digest) if data is None else data
+
+    def _read_shared(self, digest: bytes) -> bytes | None:
+        names, is_damaged = [self._name_for_today(digest)], False
+        for _ in range(1 + TRIES):
+            for name in reversed(names):
+                data = self._bucket.get(name)
+                if data is not None and digest_of(data) == digest:
+                    return data
+                is_damaged |= data is not None
+            if not (names := self._names(digest)):
+                return None
+        if is_damaged:
             raise DamagedChunkError(f"{digest.hex()}: content in the S3 store does not match its checksum")
-        return data
+        return None
 
     def digests(self, folders: range) -> set[bytes]:
         """Return the digests of the stored chunks whose first byte is in `folders`."""
@@ -94,19 +133,16 @@ class S3Chunks:
 
     def has(self, digest: bytes) -> bool:
         """Return whether the chunk exists, whether intact or damaged."""
-        return bool(self._names(digest)) or self.local_files.has(digest)
+        return self.local_files.has(digest) or bool(self._names(digest))
 
     def touch(self, digest: bytes) -> bool:
         """Mark a chunk as used today. Return False if it does not exist."""
-        today = self._name_for_today(digest)
-        for _ in range(TRIES):
-            names = self._names(digest)
-            if today in names:
-                return True
-            if names and self._bucket.copy(names[-1], today):
-                self._remove_older(digest)
-                return True
-        return self.local_files.touch(digest)
+        names = self._names(digest)
+        if not names:
+            return self.local_files.touch(digest)
+        if _day_of(names[-1]) < self._day():
+            self._store(digest, partial(self._bucket.copy, names[-1]))
+        return True
 
     def age_s(self, digest: bytes, *, now_ns: int) -> float:
         """Return the seconds since the end of the day on which the chunk was last used, or 0 if it does not
@@ -136,7 +172,7 @@ class S3Chunks:
             if (data := self.local_files.read(digest)) is not None:
                 self._upload(digest, data)
         except DamagedChunkError:  # another member may have moved an intact copy
-            if self.read(digest) is None:
+            if self._read_shared(digest) is None:
                 raise
         if self.probation.is_active:
             return False
@@ -155,11 +191,6 @@ class S3Chunks:
     def remove_owner(self, name: str) -> None:
         """Delete one of these records."""
         self._bucket.remove(self._owners + name)
-
-    def _remove_older(self, digest: bytes) -> None:
-        for name in self._names(digest):
-            if _day_of(name) < self._day():
-                self._bucket.remove(name)
 
     def _day(self) -> int:
         return self._clock.wall_ns() // 1_000_000_000 // DAY_S

@@ -91,6 +91,8 @@ class S3Move:
         folders = [range(folder, folder + 1) for folder in range(FOLDERS)]
         self._left = await self._disk.reader.run(lambda: sum(len(files.digests(part)) for part in folders))
         had_chunks, left, damaged = bool(self._left), 0, 0
+        if had_chunks:
+            await self._disk.writer.run(partial(self._chunks.probe, self._member))
         for part in folders if had_chunks else ():
             for digest in await self._disk.reader.run(partial(files.digests, part)):
                 await self._register(digest)

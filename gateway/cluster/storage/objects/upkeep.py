@@ -197,7 +197,7 @@ class Upkeep:
 
     async def _remove_surplus(self, local_chunks: set[bytes]) -> None:
         """Remove the local copies that are not needed, unless a member is unreachable or leaving."""
-        members = self._replicas.members
+        members, copies = self._replicas.members, self._replicas.copies
         survey = await self._census.survey(local_chunks, local=local_chunks)
         if members.leaving() or survey.responded != {
             members.own,
@@ -208,7 +208,8 @@ class Upkeep:
             digest
             for digest, holders in survey.holders.items()
             # only one member at a time removes a surplus copy
-            if len(holders) > self._replicas.copies and max(holders, key=partial(rank, digest)) == members.own
+            if len(holders) > copies and max(holders, key=partial(rank, digest)) == members.own
+            and await self._replicas.is_intact_on(digest, holders - {members.own}, copies=copies)
         ]
         if surplus:
             await self._remove(surplus, self._clock.wall_ns())

@@ -84,7 +84,7 @@ def test_chunks_that_a_member_has_yet_to_move_are_not_reported(tmp_path: Path, b
 
 def test_a_member_with_another_bucket_is_named() -> None:
     def probe(bucket: MemoryBucket, member: int) -> list[ExternalStore]:
-        return [store_monitor._write_and_read(bucket, f"plant/probes/{member}")]  # type: ignore[arg-type]  # a stand-in
+        return [store_monitor._write_and_read(bucket, "plant", member)]  # type: ignore[arg-type]  # a stand-in
 
     async def run() -> None:
         engine, shared, other = StoreEngine(), MemoryBucket(), MemoryBucket()
