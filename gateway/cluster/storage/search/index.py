@@ -117,6 +117,8 @@ class EntryIndex:
         self.skipped: Final[dict[bytes, str]] = {}  # store key → reason; `sync` rediscovers them
         self.chunk_changes = 0  # increases when an object is added or removed
         self._database = self._open()
+        with storage_errors(path):  # no ID is used twice while the index is open, which `Order` relies on
+            (self._last_id,) = self._database.execute("SELECT ifnull(max(id), 0) FROM entries").fetchone()
 
     def _open(self) -> sqlite3.Connection:
         with storage_errors(self.path):
@@ -352,7 +354,7 @@ class EntryIndex:
                 self._insert([row])
 
     def _insert_all(self, rows: Sequence[_Row]) -> None:
-        (last,) = self._database.execute("SELECT ifnull(max(id), 0) FROM entries").fetchone()
+        last, self._last_id = self._last_id, self._last_id + len(rows)
         entries: list[tuple[object, ...]] = []
         labels: list[tuple[object, ...]] = []
         chunks: list[tuple[object, ...]] = []

@@ -18,7 +18,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Update
 from gateway.cluster.storage.entries import VERSIONS, split_version_key
 from gateway.cluster.storage.search.index import EntryIndex
-from gateway.cluster.storage.search.queries import Page, Query
+from gateway.cluster.storage.search.queries import Order, Page, Query
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.poison import PoisonInputError, isolated
 from gateway.disk.database import storage_errors
@@ -46,6 +46,7 @@ class Indexer:
         self._reader: Final = Worker("storage-query")
         self._index: EntryIndex | None = None
         self._connection: sqlite3.Connection | None = None  # used by the reader thread
+        self._orders: dict[str, Order] = {}  # of that connection
         self._revision_changed: Final = asyncio.Condition()
         self._has_waiter: Final = asyncio.Event()  # set when a caller waits for a revision
         self.revision = -1
@@ -206,8 +207,8 @@ class Indexer:
                 if self._connection is None:
                     if self._index is None:
                         raise StorageError(f"the label index is being rebuilt: {self.error}")
-                    self._connection = self._index.reader()
-                return query.run(self._connection, may_read=may_read)
+                    self._connection, self._orders = self._index.reader(), {}
+                return query.run(self._connection, may_read=may_read, orders=self._orders)
 
         page = await self._rebuild_on_error(self._reader.run(run))
         return msgspec.structs.replace(page, revision=max(page.revision, indexed_revision))

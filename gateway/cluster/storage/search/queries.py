@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import heapq
 import math
 import sqlite3
+from array import array
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable
+from functools import cmp_to_key
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -26,6 +29,7 @@ SORT_KEYS_MAX: Final = 4
 # Beyond: The query is rejected. Narrow its range of keys.
 STEPS_MAX: Final = 100_000_000  # SQLite VM steps: about two seconds on a small computer
 UNREADABLE_MAX: Final = 10_000  # maximum number of entries skipped per page for lack of read permission
+ORDERS_MAX: Final = 8  # sorted queries whose order is kept for their next page; others sort again
 _STEPS: Final = 10_000  # steps between checks of the limit
 
 Scalar: TypeAlias = int | float | bytes
@@ -43,6 +47,10 @@ _FIELDS: Final = {
     "@content_type": ("e.content_type", TEXT, "a text"),
     "@written_at": ("e.written_ns", TIME, "a time"),
 }
+_ROW: Final = "e.id, e.value, e.created, e.revision, e.lease, e.details"  # followed by the sort columns
+# The test for a label: the first suits many entries, the second a few.
+_AMONG_LABELLED: Final = "e.id IN (SELECT entry FROM labels WHERE"
+_HAS_LABEL: Final = "EXISTS (SELECT 1 FROM labels WHERE entry=e.id AND"
 _POSITION: Final = msgspec.msgpack.Decoder(tuple[Scalar, ...])
 
 
@@ -62,6 +70,18 @@ class Page(msgspec.Struct, frozen=True):
     next_page_token: str  # empty after the last page
 
 
+class Order(msgspec.Struct):
+    """The results of a sorted query, so that it need not sort them again for each page.
+
+    Rows never change, and a new one has a higher ID than all before it. So the current results are those of
+    `ids` that still exist, and the matching rows above `last_id`.
+    """
+
+    ids: array[int]
+    last_id: int
+    offset: int = 0  # the number of `ids` that earlier pages have passed
+
+
 class _Column(msgspec.Struct, frozen=True):
     """A column in the sort order."""
 
@@ -77,6 +97,7 @@ class Query:
 
     def __init__(self, request: storage_service_pb2.QueryRequest) -> None:
         self._conditions = 0
+        self._scanned: list[int] = []  # the IDs that the page has passed
         self._joined: list[str] = []  # names of the labels to sort by
         self._identity: Final = _identity(request)
         self.page_size: Final = page_size_of(request.page_size)
@@ -96,15 +117,23 @@ class Query:
             ),
             _Column("e.key"),
         ]
+        self._is_sorted: Final = bool(request.sort) and request.sort[0].label != "@key"
+        self._page_token: Final = request.page_token
         if request.page_token:
             self._resume_from(request.page_token)
 
     def run(
-        self, database: sqlite3.Connection, *, may_read: Callable[[bytes], bool], steps_max: int = STEPS_MAX
+        self,
+        database: sqlite3.Connection,
+        *,
+        may_read: Callable[[bytes], bool],
+        orders: dict[str, Order] | None = None,
+        steps_max: int = STEPS_MAX,
     ) -> Page:
         """Run the query on a read-only connection and return one page.
 
-        Raises `sqlite3.Error`, or `Failure` if the query takes too long.
+        `orders` keeps the orders of this index by page token. Raises `sqlite3.Error`, or `Failure` if the
+        query takes too long.
         """
         steps = 0
 
@@ -117,7 +146,10 @@ class Query:
         try:
             database.execute("BEGIN")
             (revision,) = database.execute("SELECT revision FROM state").fetchone()
-            entries, token = self._page(database.execute(*self.statement()), may_read)
+            if orders is None or not self._is_sorted:
+                entries, token = self._page(self._select(database), may_read)
+            else:
+                entries, token = self._sorted_page(database, may_read, orders)
             return Page(tuple(entries), revision, token)
         except sqlite3.OperationalError as error:
             if error.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
@@ -131,32 +163,67 @@ class Query:
                 database.execute("ROLLBACK")
             database.set_progress_handler(None, 0)
 
-    def statement(self) -> tuple[str, list[Scalar | str]]:
-        """Return the SQL statement and its parameters."""
+    def _statement(self, selected: str, where: str, *, table: str = "entries AS e") -> str:
         joins = "".join(
             f" LEFT JOIN labels AS s{number} ON s{number}.entry=e.id AND s{number}.name=?"
             for number in range(len(self._joined))
         )
-        columns = ", ".join(column.sql for column in self._columns)
         order = ", ".join(f"{column.sql}{' DESC' * column.descending}" for column in self._columns)
-        sql = (
-            "SELECT e.value, e.created, e.revision, e.lease, e.details,"  # noqa: S608 - no user input
-            f" {columns} FROM entries AS e{joins}"
-            f" WHERE e.is_old=0 AND {self._where} ORDER BY {order}"
-        )
-        return sql, [*self._joined, *self._values]
+        return f"SELECT {selected} FROM {table}{joins} WHERE {where} ORDER BY {order}"  # noqa: S608 - ours
 
-    def _page(self, rows: Iterator[Any], may_read: Callable[[bytes], bool]) -> tuple[list[MatchedEntry], str]:
+    def _select(self, database: sqlite3.Connection, selected: str = "") -> sqlite3.Cursor:
+        statement = self._statement(selected or self._row(), f"e.is_old=0 AND {self._where}")
+        return database.execute(statement, [*self._joined, *self._values])
+
+    def _row(self) -> str:
+        return ", ".join([_ROW, *(column.sql for column in self._columns)])
+
+    def _sorted_page(
+        self, database: sqlite3.Connection, may_read: Callable[[bytes], bool], orders: dict[str, Order]
+    ) -> tuple[list[MatchedEntry], str]:
+        (last_id,) = database.execute("SELECT ifnull(max(id), 0) FROM entries").fetchone()
+        order = orders.pop(self._page_token, None)
+        if order is None or last_id - order.last_id > len(order.ids):
+            order = Order(array("q", (number for (number,) in self._select(database, "e.id"))), last_id)
+        one = self._statement(self._row(), "e.id=?")
+        numbers = memoryview(order.ids)[order.offset :]
+        kept = (row for number in numbers for row in database.execute(one, (*self._joined, number)))
+        where = f"e.id>? AND e.is_old=0 AND {self._where.replace(_AMONG_LABELLED, _HAS_LABEL)}"
+        added = database.execute(
+            self._statement(self._row(), where, table="entries AS e NOT INDEXED"),
+            [*self._joined, order.last_id, *self._values],
+        )
+        entries, token = self._page(heapq.merge(kept, added, key=cmp_to_key(self._compare)), may_read)
+        if token:
+            if passed := [number for number in self._scanned if number <= order.last_id]:
+                order.offset = order.ids.index(passed[-1], order.offset) + 1
+            orders[token] = order
+            if len(orders) > ORDERS_MAX:
+                del orders[next(iter(orders))]
+        return entries, token
+
+    def _compare(self, row: Any, other: Any) -> int:
+        """Compare two rows as SQLite does, which puts numbers before bytes."""
+        count = len(self._columns)
+        for column, first, second in zip(self._columns, row[-count:], other[-count:], strict=True):
+            if first != second:
+                is_less = (isinstance(first, bytes), first) < (isinstance(second, bytes), second)
+                return -1 if is_less != column.descending else 1
+        return 0
+
+    def _page(self, rows: Iterable[Any], may_read: Callable[[bytes], bool]) -> tuple[list[MatchedEntry], str]:
         entries: list[MatchedEntry] = []
         size = unreadable = 0
+        self._scanned = []
         position: tuple[Scalar, ...] = ()  # sort position of the last entry scanned
-        for value, created, revision, lease, details, *columns in rows:
+        for number, value, created, revision, lease, details, *columns in rows:
             is_readable = may_read(columns[-1])
             if is_readable and (len(entries) == self.page_size or size > PAGE_BYTES):
                 return entries, self._token(position)
             if unreadable == UNREADABLE_MAX:
                 return entries, self._token(position)
             position = tuple(columns)
+            self._scanned.append(number)
             if is_readable:
                 entries.append(MatchedEntry(columns[-1], Item(value, created, revision, lease), details))
                 size += len(columns[-1]) + len(value) + len(details)
@@ -248,7 +315,7 @@ class Query:
         tests = "".join(f" AND value{part}" for part in test)
         of_kind = "" if kind is None else f" AND kind={kind}"
         return (
-            f"(e.id IN (SELECT entry FROM labels WHERE name=?{of_kind}{tests}))",  # noqa: S608 - ours
+            f"({_AMONG_LABELLED} name=?{of_kind}{tests}))",
             [name, *values],
         )
 

@@ -20,7 +20,7 @@ from gateway.cluster.storage.entries import DETAILS, Details, LabelValue, Time
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.search.index import EntryIndex
-from gateway.cluster.storage.search.queries import CONDITIONS_MAX, Page, Query
+from gateway.cluster.storage.search.queries import CONDITIONS_MAX, Order, Page, Query
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from tests.cluster.storage.direct_store import DirectStore
 from tests.support.declared_limits import reaches
@@ -50,6 +50,7 @@ class IndexedStore:
         self.store = DirectStore()
         self.index = EntryIndex(path)
         self.labels: dict[str, dict[str, LabelValue]] = {}
+        self.orders: dict[str, Order] = {}
 
     def write(self, key: str, labels: dict[str, LabelValue], value: bytes = b"1") -> None:
         details = msgspec.msgpack.encode(Details(labels=labels))
@@ -65,7 +66,7 @@ class IndexedStore:
         self.index.apply(self.store.updates_after(self.index.revision))
         reader = self.index.reader()
         try:
-            return Query(request).run(reader, **{"may_read": lambda _: True} | limits)
+            return Query(request).run(reader, **{"may_read": lambda _: True, "orders": self.orders} | limits)
         finally:
             reader.close()
 
@@ -195,6 +196,40 @@ def test_page_starts_after_the_last_entry_despite_concurrent_writes(site: Indexe
         site.write(f"new/{count}", {"line": 9})  # sorts before the next page
     assert listed == sorted(listed, key=lambda key: (-(int(key[-2:]) % 3), key))
     assert sorted(listed) == [f"part/{number:02}" for number in range(30)]
+
+
+def test_a_kept_order_gives_the_pages_of_a_new_sort_despite_writes(site: IndexedStore) -> None:
+    chance = random.Random(3)
+
+    def write() -> None:
+        labels = {name: chance.choice(values) for name, values in VALUES.items() if chance.random() < 0.7}
+        site.write(f"part/{chance.randrange(80):02}", labels, value=bytes(chance.randrange(4)))
+
+    for _ in range(120):
+        write()
+    for _ in range(60):
+        request = schema.QueryRequest(filter=any_filter(chance), page_size=chance.choice([1, 3, 20]))
+        for label in chance.sample([*VALUES, "@size", "@content_type"], chance.randint(1, 2)):
+            request.sort.add(label=label, descending=chance.random() < 0.5)
+        for page in site.pages(request):
+            assert page == site.query(request, orders=None), request
+            for _ in range(chance.randrange(3)):
+                site.delete(
+                    chance.choice([next(reversed(site.labels)), *site.labels][: chance.choice([1, 99])])
+                )
+                site.index.apply(site.store.updates_after(site.index.revision))
+                write()
+            write()
+
+
+def test_later_pages_of_a_sorted_query_do_not_sort_again(site: IndexedStore) -> None:
+    for number in range(2000):
+        site.write(f"{number}", {"line": number})
+    request = schema.QueryRequest(filter=condition("line", schema.COMPARISON_EXISTS), page_size=10)
+    request.sort.add(label="line", descending=True)
+    request.page_token = site.query(request).next_page_token
+    site.write("new", {"line": 1985.5})
+    assert keys(site.query(request, steps_max=1).entries)[3:6] == ["1986", "new", "1985"]
 
 
 def test_filters_on_built_in_attributes(site: IndexedStore) -> None:
