@@ -148,6 +148,13 @@ class ChunkExchange:
                 return False
         return all([await self.files.is_here(file) for file in filter(None, map(file_of, contents))])
 
+    async def is_intact(self, content: Content) -> bool:
+        """Return whether this site has a key's file, or can read its chunks. Raises `GatewayError`."""
+        for digest in chunks_of(content):
+            if await self._chunks.read(digest) is None:
+                return False
+        return (file := file_of(content)) is None or await self.files.is_here(file)
+
     async def handle_lacks(self, _site: str, request: Lacks) -> MissingChunks:
         """Handle a `Lacks` request."""
         digests = list(digests_of(request.digests))

@@ -29,6 +29,7 @@ from gateway.cluster.storage.copy import LAST
 from gateway.cluster.storage.engine import Compacted
 from gateway.cluster.storage.entries import DETAILS, LOCKS, versions_prefix
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
+from gateway.cluster.storage.sites.changes.chunks import chunks_of
 from gateway.cluster.storage.sites.changes.recorder import FIRST, ChangeRecorder, Pending, pack_batches
 from gateway.cluster.storage.sites.changes.records import RECORDS, Copies, decode_copies
 from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
@@ -52,6 +53,7 @@ _log = logging.getLogger("gateway.sites")
 
 GUARD_DELAY_S: Final = 10.0  # time for all members to see the guard before anything is removed
 REQUEST_TIMEOUT_S: Final = 30.0
+CHUNK_READ_S: Final = 0.5  # additional time for each chunk that the other site reads back
 PAGE_TIMEOUT_S: Final = 120.0  # timeout for one page, including the content of its objects
 RETRY_DELAY_S: Final = 2.0
 
@@ -193,7 +195,9 @@ class LocalCopies:
         ]
         for at in range(0, len(keys) or 1, PAGE_KEYS):
             request = Holds(rule.match, tuple(keys[at : at + PAGE_KEYS]))
-            response: HoldsResponse = await self._lines.request(site, request, within_s=REQUEST_TIMEOUT_S)
+            chunks = sum(1 for held in request.keys for _ in chunks_of(entries[held.key].content))
+            within_s = REQUEST_TIMEOUT_S + chunks * CHUNK_READ_S
+            response: HoldsResponse = await self._lines.request(site, request, within_s=within_s)
             if response.lacks is not None:
                 raise GatewayError(f"{site} lacks {response.lacks.decode(errors='backslashreplace')}")
 

@@ -221,6 +221,27 @@ def test_site_that_must_have_a_copy_keeps_or_refetches_it() -> None:
     play(rules, story, names=SITES)
 
 
+def test_a_copy_stays_until_the_other_site_has_read_its_objects_back() -> None:
+    shelves = {name: MemoryChunks() for name in SITES}
+    digest = hashlib.sha256(b"picture").digest()
+    manifest = Manifest(7, digest, digest)
+    details = Put(DETAILS + b"recipes/p", msgspec.msgpack.encode(Details(manifest=manifest)))
+
+    async def story(plant) -> None:
+        south = plant["south"]
+        shelves["south"].chunks[digest] = b"picture"
+        await south.engine.change(Transaction((), (Put(b"recipes/p", object_line(manifest, "")), details)))
+        await asyncio.sleep(30)
+        del shelves["north"].chunks[digest]
+        await evict(south)
+        assert b"recipes/p" in user_keys(south)
+        shelves["north"].chunks[digest] = b"picture"
+        await evict(south)
+        assert not user_keys(south)
+
+    play(RULES, story, names=SITES, shelves=shelves)
+
+
 def test_refetched_objects_include_their_content() -> None:
     shelves = {name: MemoryChunks() for name in SITES}
     digest = hashlib.sha256(b"picture").digest()

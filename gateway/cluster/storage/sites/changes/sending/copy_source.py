@@ -93,9 +93,11 @@ class CopySource:
         if self._rules.may_evict(self._rule(site, request.match)):
             raise GatewayError(f"{self._rules.own} may also evict its copy of {request.match}")
         await self._store.copy.catch_up()
-        return HoldsResponse(
-            next((held_key.key for held_key in request.keys if not self._has(held_key)), None)
-        )
+        for held_key in request.keys:
+            content, _ = self._keeper.content(held_key.key)
+            if not self._has(held_key) or (self._chunks and not await self._chunks.is_intact(content)):
+                return HoldsResponse(held_key.key)
+        return HoldsResponse()
 
     def _has(self, held_key: KeyToConfirm) -> bool:
         record = self._keeper.record(held_key.key)
