@@ -28,7 +28,8 @@ async def move_to_s3(schedule: Schedule) -> None:
     def check_copies() -> None:
         for key, stored in schedule.stored.items():
             is_in_bucket = any(
-                data == stored.content and stored.digest.hex() in name for name, data in server.objects.items()
+                data == stored.content and stored.digest.hex() in name
+                for name, data in server.objects.items()
             )
             is_on_disk = any(one.disk.chunks.get(stored.digest) == stored.content for one in machines)
             assert is_in_bucket or is_on_disk, f"{key} is lost: the S3 server {server.fault or 'works'}"
@@ -37,7 +38,11 @@ async def move_to_s3(schedule: Schedule) -> None:
         await schedule.upload(f"moved/{len(server.requests)}")
         for key, stored in chance.sample(sorted(schedule.stored.items()), min(3, len(schedule.stored))):
             machine = chance.choice(machines)
-            if machine.disk.chunks.get(stored.digest) == stored.content and server.fault and server.share == 1:
+            if (
+                machine.disk.chunks.get(stored.digest) == stored.content
+                and server.fault
+                and server.share == 1
+            ):
                 assert await machine.download(key) == stored.content
             with suppress(GatewayError):  # as a commit does; it renames a chunk of an earlier day
                 await machine.objects.replicas.claim([stored.digest])

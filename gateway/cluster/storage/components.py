@@ -68,6 +68,8 @@ def store_warning(store: ExternalStore) -> str:
     causes = [store.error] if store.error else []
     if redundancy.absent:
         causes.append(f"not serving: {', '.join(redundancy.absent)}")
+    if redundancy.unlisted:
+        causes.append(f"members that are missing from `addresses`: {', '.join(redundancy.unlisted)}")
     if redundancy.missing_replicas:
         causes.append("its stream has fewer replicas than `addresses`: restart `gateway storage` to add them")
     if store.error:

@@ -25,6 +25,11 @@ class InternalSession:
         self._pending: Final[dict[int, None]] = {}  # serials awaiting a response, in ascending order
         self._opening: Final = asyncio.Lock()
 
+    def forget(self, session: int) -> None:
+        """Open a new session for the next change, if `session` is the current one."""
+        if self._number == session:
+            self._number = 0
+
     async def change(self, operation: Operation) -> Outcome:
         """As `Engine.change`."""
         if not self._number:
@@ -39,8 +44,7 @@ class InternalSession:
             acknowledged = next(iter(self._pending)) - 1
             return await self._execute(operation, WriteIdentity(session, serial, acknowledged))
         except SessionEndedError:
-            if self._number == session:
-                self._number = 0  # the next change opens a new session
+            self.forget(session)
             raise NoAnswer(
                 "the store was replaced in the meantime: it is unknown whether this was written"
             ) from None

@@ -99,13 +99,15 @@ engines:
     why: "a watch request contains only a revision, and does not identify the history that the revision belongs to"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
   a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
-  a deletion in a full etcd is applied exactly once:
+  a retried deletion in a full etcd deletes no later value: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
+  a retry of such a deletion at another gateway reports its result:
     status: todo
     kind: defect
     risk: wrong
-    when: "While etcd is full, a deletion whose response is lost is applied again. It may then report `Changed` or that the key was not there, or delete a value that was written after etcd got space again."
-    remedy: "Delete with `if_revision`, and read the key after `Changed`."
-    why: "a full etcd cannot store the record that identifies a retry. For the same reason, the first write of a session that was opened meanwhile ends with `Unknown`"
+    when: "While etcd is full, a deletion that a client repeats at another gateway, or after a restart, may report `Changed` or that the key was not there, although the first attempt has deleted it. A transaction then executes the deletions of its other branch."
+    remedy: "Read the key after `Changed`, and use no `otherwise` branch while etcd is full."
+    why: "a full etcd cannot store the record that identifies a retry, so only the process that sent the deletion knows it"
+  loading and moving at 10 Mbit/s: {status: done, proof: [tests/cluster/storage/move/test_slow_line.py]}
   deletions in a full NATS: {status: todo, kind: not-planned, why: "a deletion is a message in the log, and frees space only after two more snapshots"}
   status, health, commands, caches and backups name the store that programs use: {status: done, proof: [tests/cluster/storage/test_programs_store.py]}
   no reader gets the old copy of a moved store:
@@ -118,15 +120,11 @@ engines:
   the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
   members with different buckets are reported, and so is a chunk that a download does not find: {status: done, proof: [tests/cluster/storage/objects/test_s3_losses.py]}
   an emptied or replaced S3 bucket is reported before its content is needed: {status: done, how: "by a sample of chunks", proof: [tests/cluster/storage/objects/test_s3_losses.py]}
-  single chunks that are missing from S3 are reported before they are needed:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If the S3 bucket loses only a small share of its chunks, or loses any before the move to S3 is complete, health may warn only after a download has failed or `gateway cluster verify` has run. A restart clears that warning."
-    remedy: "Run `gateway cluster verify` after each change to the S3 store or its settings."
-    why: "a count lists the whole bucket, so only a sample is checked"
+  single chunks that are missing from S3 are reported before they are needed: {status: done, how: "after a move, after a start and every hour", proof: [tests/cluster/storage/objects/test_s3_losses.py]}
+  a wrong or half-working S3 server loses no chunk: {status: done, proof: [tests/cluster/storage/objects/test_s3_bucket.py, tests/simulation/test_replaced_members.py]}
+  S3 with session tokens or several addresses: {status: todo, kind: not-planned, why: "a gateway cannot renew temporary keys, and a load balancer provides one address"}
   chunks in a real S3 store are deleted only by their owner: {status: done, proof: [tests/cluster/storage/objects/test_ownership.py]}
-  NATS with credentials files (JWT) or keys: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
+  NATS with credentials files (JWT), keys or JetStream domains: {status: todo, kind: not-planned, why: "users authenticate with passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/cluster/storage/engines/test_s3_chunks.py]}
 
 moving the store:

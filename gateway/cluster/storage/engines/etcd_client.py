@@ -27,6 +27,7 @@ Stream: TypeAlias = Any  # a StreamStreamCall; grpc-stubs lacks its method for r
 
 TIMEOUT_S: Final = 10.0  # long enough for a leader election, plus a margin
 ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the next address is tried
+BYTES_PER_S_MIN: Final = 500_000  # an attempt also gets the time that the pending requests need at this rate
 RETRY_DELAY_S: Final = 0.05
 MESSAGE_BYTES_MAX: Final = 64 << 20  # maximum size of a response
 _OPTIONS: Final = (
@@ -117,6 +118,7 @@ class EtcdClient:
         self._channels: Final = [self._open(address) for address in settings.addresses]
         self._channel_index = 0  # index of the channel in use
         self._token = ""
+        self._pending_bytes = 0
 
     def _open(self, address: str) -> grpc.aio.Channel:
         settings = self._settings
@@ -131,22 +133,27 @@ class EtcdClient:
         """Close all connections."""
         await asyncio.gather(*[channel.close(None) for channel in self._channels])
 
-    async def request(self, method: Method[Q, A], request: Q) -> A:
-        """Send an idempotent request, retrying if necessary, and return the response.
+    async def request(self, method: Method[Q, A], request: Q, *, may_repeat: bool = True) -> A:
+        """Send a request, retrying if necessary, and return the response.
 
-        Raises `EtcdError`, `EtcdResponseTooLargeError` or `NoAnswer`. Raises `Failure` if etcd is full or the
-        request has
-        more operations than etcd allows.
+        Without `may_repeat`, it is not retried once etcd may have received it. Raises `EtcdError`,
+        `EtcdResponseTooLargeError` or `NoAnswer`, or `Failure` if etcd is full or the request is too large.
         """
 
         async def attempt(channel: grpc.aio.Channel) -> A:
             call = channel.unary_unary(
                 method.path, request_serializer=_to_bytes, response_deserializer=method.answer.FromString
             )
-            response: A = await call(request, timeout=ATTEMPT_TIMEOUT_S, metadata=self._metadata())
+            timeout_s = ATTEMPT_TIMEOUT_S + self._pending_bytes / BYTES_PER_S_MIN
+            response: A = await call(request, timeout=timeout_s, metadata=self._metadata())
             return response
 
-        return await self._retry(attempt)
+        size = request.ByteSize()
+        self._pending_bytes += size
+        try:
+            return await self._retry(attempt, may_repeat=may_repeat)
+        finally:
+            self._pending_bytes -= size
 
     async def request_stream(self, method: Method[Q, A], request: Q) -> A:
         """Like `request`, but for a streaming method: send one request and return the first response."""
@@ -190,7 +197,9 @@ class EtcdClient:
             request = m.LogInRequest(name=settings.username, password=settings.password)
             self._token = (await call(request, timeout=ATTEMPT_TIMEOUT_S)).token
 
-    async def _retry(self, attempt: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
+    async def _retry(
+        self, attempt: Callable[[grpc.aio.Channel], Awaitable[A]], *, may_repeat: bool = True
+    ) -> A:
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + self._timeout_s
         was_sent = False
@@ -214,7 +223,7 @@ class EtcdClient:
                 was_sent |= _NOT_SENT not in reason
                 if self._channel_index == at:
                     self._channel_index = (at + 1) % len(self._channels)
-            if now_s() > until_s:
+            if now_s() > until_s or (was_sent and not may_repeat):
                 raise NoAnswer(f"no response from etcd: {reason}", may_have_happened=was_sent)
             await asyncio.sleep(RETRY_DELAY_S)
 

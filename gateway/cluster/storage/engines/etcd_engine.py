@@ -21,6 +21,7 @@ from gateway.cluster.storage.engine import (
     NoAnswer,
     PreconditionChangedError,
     RangeResult,
+    SessionEndedError,
     Update,
     WriteIdentity,
 )
@@ -70,6 +71,8 @@ from gateway.core.errors import GatewayError
 SESSION_S: Final = 24 * 3600  # a session expires after this long without a write
 RENEW_S: Final = 3600.0
 SESSIONS_MAX: Final = 10_000  # maximum number of sessions whose last renewal time is tracked
+PAGE_S: Final = 0.5  # the time that a page of keys should take
+PAGE_BYTES_MIN: Final = 256 << 10  # a smaller page saves no time on any line
 _LEASE_EXISTS: Final = "lease already exists"  # matches etcd's error message
 _LEASE_BITS: Final = 62
 
@@ -83,7 +86,9 @@ class EtcdEngine:
         self._layout: Final = Layout(cluster)
         self._own_session: Final = InternalSession(self.open_session, self._execute)
         self._renewed_s: Final[dict[int, float]] = {}  # time of the last renewal, by session
+        self._unrecorded: Final[dict[tuple[int, int], None]] = {}  # the latest deletions in a full etcd
         self._guards: CachedGuards | None = None
+        self._page_keys = RESULT_KEYS_MAX  # the number that the line is expected to carry in `PAGE_S`
         self._history: Final = History(self._client, self._layout, on_restore=self._invalidate_guards)
         self._members: Final = MemberCheck(settings, self._layout.changed)
 
@@ -117,8 +122,10 @@ class EtcdEngine:
         return revision
 
     async def _read_range(self, first: bytes, end: bytes, limit: int) -> RangeResult:
-        layout, limit = self._layout, max(1, min(limit, RESULT_KEYS_MAX))
+        """Read one page. If it does not arrive, request fewer keys: the line may be slow instead of dead."""
+        layout, now_s = self._layout, asyncio.get_running_loop().time
         while True:
+            limit, began_s = max(1, min(limit, self._page_keys)) if end else 1, now_s()
             request = m.RangeRequest(
                 first=layout.etcd_key(first),
                 end=layout.etcd_key(end) if end else b"",
@@ -126,11 +133,14 @@ class EtcdEngine:
             )
             try:
                 revision, changed, page = await self._read_with_marker(request)
-            except EtcdResponseTooLargeError:
-                if limit == 1:
+            except (EtcdResponseTooLargeError, NoAnswer) as error:
+                if limit == 1 or (isinstance(error, NoAnswer) and not error.may_have_happened):
                     raise
-                limit = max(1, limit // 4)
+                self._page_keys = max(1, limit // 32)
                 continue
+            if len(page.found) == self._page_keys:
+                factor = max(PAGE_BYTES_MIN / page.ByteSize(), PAGE_S / max(now_s() - began_s, 0.001))
+                self._page_keys = max(1, min(int(limit * min(factor, 4)), RESULT_KEYS_MAX))
             items = [
                 KeyValue(
                     item.key[len(layout.etcd_key(b"")) :], item.value, item.changed, item.created, item.lease
@@ -150,10 +160,13 @@ class EtcdEngine:
         """Return the current revision, and the marker and a range at that revision."""
         marker = m.RangeRequest(first=self._layout.changed)
         steps = [m.Step(range=marker), m.Step(range=request)]
+        may_repeat = request.limit <= 1
         try:
-            response = await self._client.request(TRANSACTION, m.TransactionRequest(then=steps))
+            response = await self._client.request(
+                TRANSACTION, m.TransactionRequest(then=steps), may_repeat=may_repeat
+            )
         except EtcdFullError:  # etcd 3.4 then rejects even a transaction that only reads
-            page = await self._client.request(RANGE, request)
+            page = await self._client.request(RANGE, request, may_repeat=may_repeat)
             marker.revision = page.header.revision
             return marker.revision, await self._client.request(RANGE, marker), page
         return response.header.revision, response.steps[0].range, response.steps[1].range
@@ -253,6 +266,8 @@ class EtcdEngine:
         return Outcome(await (self._renew(lease) if isinstance(operation, Renew) else self._revoke(lease)))
 
     async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity) -> Outcome:
+        if (identity.session, identity.serial) in self._unrecorded:
+            raise SessionEndedError("etcd was full, so it has no record of this deletion")
         await self._keep_session_alive(identity.session)
         is_recorded = True
         while True:
@@ -261,7 +276,7 @@ class EtcdEngine:
             change = IdempotentChange(self._layout, operation, identity, guards, is_recorded=is_recorded)
             checkpoint = self._history.checkpoint()
             try:
-                response = await self._client.request(TRANSACTION, change.request)
+                response = await self._client.request(TRANSACTION, change.request, may_repeat=is_recorded)
                 # After a restore, the stale local copy must not appear to contain this write.
                 await checkpoint.check(response.header.revision)
                 outcome = change.outcome(response)
@@ -275,14 +290,25 @@ class EtcdEngine:
                     raise
                 is_recorded = False
                 continue
+            except NoAnswer as error:
+                if not is_recorded and error.may_have_happened:
+                    self._forbid_retry(identity)
+                raise
             except EtcdError as error:
                 # a lease is the only thing that a write can fail to find
                 if error.code is grpc.StatusCode.NOT_FOUND:
                     raise LeaseNotFoundError(f"lease not found: {error.reason}") from None
                 raise
             if not is_recorded:
+                self._forbid_retry(identity)
                 self._leave_unmarked(outcome.revision)
             return await self._count(change, outcome) if isinstance(outcome, Repeated) else outcome
+
+    def _forbid_retry(self, identity: WriteIdentity) -> None:
+        self._own_session.forget(identity.session)  # the deletion has ended it
+        self._unrecorded[identity.session, identity.serial] = None
+        if len(self._unrecorded) > SESSIONS_MAX:
+            del self._unrecorded[next(iter(self._unrecorded))]
 
     async def _load_guards(self) -> CachedGuards:
         first, end = self._layout.etcd_key(GUARDS), self._layout.etcd_key(GUARDS_END)

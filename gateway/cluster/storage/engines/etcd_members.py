@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -43,6 +44,14 @@ class MemberCheck:
             return Redundancy(absent=absent)
         voters = {member.id for member in listed.members if not member.is_learner}
         reached = voters.intersection(members.values())
+        advertised = {
+            member.id: [urlsplit(url).netloc for url in member.client_urls] for member in listed.members
+        }
+        # The addresses can be compared only if `addresses` has them as etcd advertises them.
+        if absent and all(address in advertised.get(members[address] or 0, ()) for address in serving):
+            others = [advertised[voter] for voter in voters - reached]
+            if unlisted := sorted(own[0] for own in others if own and set(own).isdisjoint(addresses)):
+                return Redundancy(absent=absent, unlisted=tuple(unlisted))
         if len(reached) + len(absent) < len(voters):
             return Redundancy(absent=absent)
         return Redundancy(survives=max(0, len(reached) - len(voters) // 2 - 1), absent=absent)

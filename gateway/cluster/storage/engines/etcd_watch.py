@@ -27,10 +27,17 @@ from gateway.core.errors import GatewayError
 
 PROGRESS_INTERVAL_S: Final = 1.0  # idle time before a progress request is sent to the member
 PROGRESS_TIMEOUT_S: Final = 4.0  # time to wait for the progress response before switching to another member
+PROGRESS_TIMEOUT_S_MAX: Final = 64.0
 
 
 class _WatchCancelledError(GatewayError):
     """The server has cancelled the watch, or refused to create it."""
+
+
+class _Timeout:
+    """The time to wait for a response. It doubles after a timeout, because a large one may be under way."""
+
+    seconds = PROGRESS_TIMEOUT_S
 
 
 async def watch_etcd(
@@ -42,11 +49,12 @@ async def watch_etcd(
     """
     now_s = asyncio.get_running_loop().time
     after, last_received_s = from_revision - 1, now_s()
+    limit = _Timeout()
     while True:
         try:
             stream = await client.open_stream(WATCH)
             try:
-                async with aclosing(_receive_updates(stream, layout, history, after)) as updates:
+                async with aclosing(_receive_updates(stream, layout, history, after, limit)) as updates:
                     async for update in updates:
                         after, last_received_s = max(after, update.revision), now_s()
                         changes = [
@@ -60,7 +68,9 @@ async def watch_etcd(
         except _WatchCancelledError as error:  # etcd also rejects an expired token by cancelling the watch
             reason = str(error)
         except TimeoutError:
-            reason = f"no response from the etcd member for {PROGRESS_TIMEOUT_S:g} s"
+            reason = f"no response from the etcd member for {limit.seconds:g} s"
+            last_received_s += limit.seconds - PROGRESS_TIMEOUT_S
+            limit.seconds = min(2 * limit.seconds, PROGRESS_TIMEOUT_S_MAX)
         history.is_interrupted = True
         client.switch_address()
         if now_s() - last_received_s > TIMEOUT_S:
@@ -73,7 +83,7 @@ def _is_in_range(key: bytes, first: bytes, end: bytes) -> bool:
 
 
 async def _receive_updates(
-    stream: Stream, layout: Layout, history: History, after: int
+    stream: Stream, layout: Layout, history: History, after: int, limit: _Timeout
 ) -> AsyncGenerator[Update, None]:
     """Yield updates until the stream fails. Raises `TimeoutError` if the member stops responding."""
     first, end = layout.watched
@@ -83,7 +93,9 @@ async def _receive_updates(
     events: list[m.Event] = []
     progress = 0  # the revision of the previous response, if that was a progress notification
     while True:
-        response = await _read(stream)
+        response = await _read(stream, limit.seconds)
+        if not (response.is_created or response.is_split):
+            limit.seconds = PROGRESS_TIMEOUT_S
         if response.oldest_revision:
             raise Compacted(after + 1, response.oldest_revision)
         if response.is_over:
@@ -108,12 +120,12 @@ async def _receive_updates(
             yield Update(after)
 
 
-async def _read(stream: Stream) -> m.WatchResponse:
+async def _read(stream: Stream, timeout_s: float) -> m.WatchResponse:
     reading: asyncio.Task[Any] = asyncio.ensure_future(read_response(stream))
     try:
         if not (await asyncio.wait([reading], timeout=PROGRESS_INTERVAL_S))[0]:
             await stream.write(m.WatchRequest(progress=m.WatchRequest.Progress()))
-            if not (await asyncio.wait([reading], timeout=PROGRESS_TIMEOUT_S))[0]:
+            if not (await asyncio.wait([reading], timeout=timeout_s))[0]:
                 raise TimeoutError
         response: m.WatchResponse = reading.result()
         return response

@@ -109,8 +109,8 @@ class IdempotentChange:
     ) -> None:
         """Build the request.
 
-        Unless `is_recorded`, it has no bookkeeping, so a retry is applied again. A full etcd accepts
-        deletions only in that form.
+        Unless `is_recorded`, it puts nothing, because a full etcd accepts deletions only in that form. It
+        ends the session instead, so that a retry cannot delete what is written once etcd has space again.
         """
         self._is_recorded: Final = is_recorded
         if not isinstance(operation, Transaction):
@@ -171,7 +171,7 @@ class IdempotentChange:
     def _records(self, value: bytes) -> list[m.Step]:
         """Return the bookkeeping steps that accompany the write. Their number is always the same."""
         if not self._is_recorded:
-            return []
+            return [m.Step(delete=m.DeleteRequest(first=self._layout.session(self._identity.session)))]
         layout, identity = self._layout, self._identity
         session, acknowledged = identity.session, min(identity.settled, identity.serial - 1)
         marker = encode_serial(session) + encode_serial(identity.serial)  # unique, see `etcd_history`

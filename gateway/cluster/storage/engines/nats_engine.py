@@ -38,6 +38,7 @@ from gateway.core.errors import GatewayError
 
 HEARTBEAT_INTERVAL_S: Final = 1.0
 LEASE_CHECK_INTERVAL_S: Final = 0.2  # interval between checks for expired leases
+LOADING_BYTES_MIN: Final = 1 << 20  # received during a timeout; more than polling causes
 _EMPTY_TRANSACTION: Final = Transaction((), ())
 
 
@@ -104,10 +105,17 @@ class NatsEngine:
     # Reading
 
     async def _catch_up(self) -> None:
-        """Wait until the replica holds all previously acknowledged writes.
+        """Wait until the replica holds all previously acknowledged writes, for as long as it is loading."""
+        while True:
+            received = self._link.received_bytes
+            try:
+                return await self._await_end_of_log()
+            except NoAnswer:
+                if self._link.received_bytes - received < LOADING_BYTES_MIN:
+                    raise
 
-        A full NATS cannot append the empty write, so the end of the log is then taken from its leader.
-        """
+    async def _await_end_of_log(self) -> None:
+        """A full NATS cannot append the empty write, so the end of the log is then taken from its leader."""
         try:
             await self.probe()
         except NatsFullError:

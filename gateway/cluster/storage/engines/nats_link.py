@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import ssl
 from collections.abc import Mapping
 from typing import Any, Final
@@ -20,11 +21,15 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.core.errors import GatewayError
 
 TIMEOUT_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
-ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt; then the request is retried
+ATTEMPT_TIMEOUT_S: Final = 3.0  # per attempt, unless other messages delay it; then the request is retried
+PING_TIMEOUT_S: Final = 1.0
+RESPONSE_TIMEOUT_S_MAX: Final = 300  # however many other messages arrive
 RETRY_DELAY_S: Final = 0.05
 CLOSE_TIMEOUT_S: Final = 1.0  # limits the wait for a server that has stopped reading
 # error codes from the server's errors.json
-_FULL: Final = frozenset({10002, 10023, 10028, 10047, 10077, 10122})
+_FULL: Final = frozenset({10002, 10023, 10028, 10047, 10122})
+_STORE_FAILED: Final = 10077  # for any reason, which only its text gives
+_FULL_REASON: Final = re.compile("maximum (bytes|messages) exceeded|no space left|disk quota exceeded")
 _NO_PEERS: Final = 10005  # the servers that should host a new stream are still starting
 _UNAVAILABLE: Final = 503
 _AUTHORIZATION_VIOLATION: Final = "Authorization Violation"  # matches the server's error message
@@ -42,7 +47,10 @@ class NatsFullError(Failure):
     """A NATS server or account has reached its storage limit, so nothing can be appended to the log."""
 
     def __init__(self, reason: str) -> None:
-        super().__init__(REASON_FULL, f"NATS is full ({reason}): raise its `max_file_store` or `max_file`")
+        super().__init__(
+            REASON_FULL,
+            f"NATS is full ({reason}): raise its `max_file_store` or `max_file`, or free its disk",
+        )
 
 
 class Connection:
@@ -87,13 +95,30 @@ class Connection:
                 NatsError(0, reason) if _AUTHORIZATION_VIOLATION in reason else GatewayError(reason)
             ) from None
 
-    async def is_responsive(self) -> bool:
-        """Return whether the server responds to a ping."""
+    async def wait_for(self, response: asyncio.Future[Any]) -> bool:
+        """Wait until a response has arrived or is lost. Return False if the server is unresponsive.
+
+        On a slow line, it may be queued behind many messages. It is lost only once a later ping has returned.
+        """
+
+        async def wait(future: asyncio.Future[Any], timeout_s: float) -> bool:
+            futures = {future, response, self.lost}
+            done, _ = await asyncio.wait(futures, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+            return bool(done)
+
+        received = self.client.stats["in_bytes"]
+        if await wait(response, ATTEMPT_TIMEOUT_S):
+            return response.done()
+        ping, timeout_s = asyncio.ensure_future(self.client.flush(RESPONSE_TIMEOUT_S_MAX)), PING_TIMEOUT_S
         try:
-            await self.client.flush(1)
-        except (errors.Error, OSError):
-            return False
-        return True
+            while not await wait(ping, timeout_s) and received != self.client.stats["in_bytes"]:
+                received, timeout_s = self.client.stats["in_bytes"], ATTEMPT_TIMEOUT_S
+            if ping.done() and ping.exception() is None:
+                await wait(response, PING_TIMEOUT_S)  # the server may have just received the request
+                return True
+            return response.done()
+        finally:
+            ping.cancel()
 
     async def close(self) -> None:
         """Close the connection, without blocking indefinitely if the server is unresponsive."""
@@ -111,6 +136,7 @@ class NatsLink:
         self._tls: Final = build_tls_context(settings)
         self._address_index = 0  # index of the address in use
         self._connection: Connection | None = None
+        self._earlier_bytes = 0  # received on earlier connections
         self._connecting: Final = asyncio.Lock()
         self._closing: Final[set[asyncio.Task[None]]] = set()
         # maximum message size; the NATS default until a server announces its own
@@ -121,6 +147,11 @@ class NatsLink:
         if self._connection is not None:
             self._drop_connection(self._connection)
         await asyncio.gather(*self._closing)
+
+    @property
+    def received_bytes(self) -> int:
+        """The size of all messages received."""
+        return self._earlier_bytes + (self._connection.client.stats["in_bytes"] if self._connection else 0)
 
     async def connection(self) -> Connection:
         """Return the current connection, connecting if necessary.
@@ -136,13 +167,13 @@ class NatsLink:
                 except GatewayError:
                     self._address_index = (self._address_index + 1) % len(self._settings.addresses)
                     raise
-                self._connection = connection
+                self._earlier_bytes, self._connection = self.received_bytes, connection
                 self.payload_bytes_max = connection.client.max_payload
             return self._connection
 
     def _drop_connection(self, connection: Connection) -> None:
         if self._connection is connection:
-            self._connection = None
+            self._earlier_bytes, self._connection = self.received_bytes, None
             self._address_index = (self._address_index + 1) % len(self._settings.addresses)
             closing = asyncio.create_task(connection.close())
             self._closing.add(closing)
@@ -188,19 +219,19 @@ class NatsLink:
     ) -> dict[str, Any] | str:
         """Send a request once. Return the response, or a string with the reason why the attempt failed."""
         pending = asyncio.ensure_future(
-            connection.client.request(subject, payload, ATTEMPT_TIMEOUT_S, headers=dict(headers or {}))
+            connection.client.request(subject, payload, RESPONSE_TIMEOUT_S_MAX, headers=dict(headers or {}))
         )
         try:
-            await asyncio.wait((pending, connection.lost), return_when=asyncio.FIRST_COMPLETED)
-            if not pending.done():
+            if not await connection.wait_for(pending):
                 self._drop_connection(connection)
-                return "connection lost"
+                return connection.last_error or "connection lost"
+            if not pending.done():
+                return connection.last_error or "timeout"
             response: dict[str, Any] = msgspec.json.decode(pending.result().data)
         except errors.NoRespondersError:
             return "no server has JetStream enabled, or a leader election is in progress"
         except (errors.Error, OSError) as error:
-            if not await connection.is_responsive():
-                self._drop_connection(connection)
+            self._drop_connection(connection)
             return connection.last_error or str(error) or type(error).__name__
         finally:
             pending.cancel()
@@ -208,8 +239,10 @@ class NatsLink:
         if api_error is None:
             return response
         number, reason = api_error.get("err_code", 0), api_error.get("description", "no reason given")
-        if number in _FULL:
+        if number in _FULL or (number == _STORE_FAILED and _FULL_REASON.search(reason)):
             raise NatsFullError(reason)
+        if number == _STORE_FAILED:
+            return f"the server cannot store the message: {reason}"
         if api_error.get("code") == _UNAVAILABLE or number == _NO_PEERS:
             return str(reason)
         raise NatsError(number, reason)

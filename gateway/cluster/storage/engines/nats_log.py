@@ -188,7 +188,7 @@ class JetStream:
                 if state.last == after:
                     last_received_s = now_s()
                     yield None
-                elif now_s() - last_received_s > DELIVERY_TIMEOUT_S:
+                elif now_s() - last_received_s > DELIVERY_TIMEOUT_S and subscription.is_empty:
                     return
         finally:
             await subscription.close()
@@ -235,6 +235,11 @@ class Subscription:
         self._messages: Final[deque[Msg]] = deque()
         self._arrived: Final = asyncio.Event()
         connection.lost.add_done_callback(self._wake)
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no message waits for `receive`."""
+        return not self._messages
 
     def _wake(self, _lost: object) -> None:
         self._arrived.set()

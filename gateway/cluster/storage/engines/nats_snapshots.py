@@ -74,11 +74,20 @@ class Snapshots:
 
     async def load(self, snapshot: Snapshot) -> bytes:
         """Return a snapshot's data. Raises `NatsError` if the snapshot has been removed in the meantime."""
-        parts = [base64.b64decode((await self._stream.read(seq=part))["data"]) for part in snapshot.parts]
-        data = b"".join(parts)
+        data = b"".join([await self._read_part(part) for part in snapshot.parts])
         if hashlib.sha256(data).digest() != snapshot.sha256:
             raise GatewayError(f"the snapshot at message {snapshot.applied} is corrupt: SHA-256 mismatch")
         return data
+
+    async def _read_part(self, number: int) -> bytes:
+        return base64.b64decode((await self._stream.read(seq=number))["data"])
+
+    async def _add_part(self, data: bytes) -> int:
+        """Append a part and read it back, because the log that it replaces will be purged."""
+        number = await self._stream.append(self._parts, data)
+        if await self._read_part(number) != data:
+            raise GatewayError(f"message {number} of the snapshots was written, but cannot be read back")
+        return number
 
     async def add(self, applied: int, data: bytes, previous: SnapshotList) -> SnapshotList | None:
         """Store a snapshot and return the new list, or None if another gateway stored one first.
@@ -86,7 +95,7 @@ class Snapshots:
         `previous` is the list that the caller last read.
         """
         parts = [
-            await self._stream.append(self._parts, data[first : first + PART_BYTES])
+            await self._add_part(data[first : first + PART_BYTES])
             for first in range(0, len(data), PART_BYTES)
         ]
         new = Snapshot(applied, len(data), hashlib.sha256(data).digest(), tuple(parts))

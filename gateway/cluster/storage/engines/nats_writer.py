@@ -23,6 +23,7 @@ from gateway.cluster.wire.commands import Operation, Outcome, Request, encode_re
 from gateway.core.errors import GatewayError
 
 _HEADER_BYTES: Final = 1024  # reserved in each message for its headers
+BATCH_BYTES: Final = 1 << 20  # a slow line must carry a message before its server seems unresponsive
 NO_IDENTITY: Final = WriteIdentity(0, 0)
 
 
@@ -100,7 +101,7 @@ class LogWriter:
                 self._fail([number], _too_large(len(data), bytes_max))
                 continue
             size += len(data)
-            if size > bytes_max:
+            if requests and size > min(bytes_max, BATCH_BYTES):
                 break
             self._queue.popleft()
             numbers.append(number)

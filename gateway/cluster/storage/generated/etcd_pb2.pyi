@@ -254,12 +254,14 @@ class MembersRequest(_message.Message):
 class MembersResponse(_message.Message):
     __slots__ = ("members",)
     class Member(_message.Message):
-        __slots__ = ("id", "is_learner")
+        __slots__ = ("id", "client_urls", "is_learner")
         ID_FIELD_NUMBER: _ClassVar[int]
+        CLIENT_URLS_FIELD_NUMBER: _ClassVar[int]
         IS_LEARNER_FIELD_NUMBER: _ClassVar[int]
         id: int
+        client_urls: _containers.RepeatedScalarFieldContainer[str]
         is_learner: bool
-        def __init__(self, id: _Optional[int] = ..., is_learner: _Optional[bool] = ...) -> None: ...
+        def __init__(self, id: _Optional[int] = ..., client_urls: _Optional[_Iterable[str]] = ..., is_learner: _Optional[bool] = ...) -> None: ...
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     members: _containers.RepeatedCompositeFieldContainer[MembersResponse.Member]
     def __init__(self, members: _Optional[_Iterable[_Union[MembersResponse.Member, _Mapping]]] = ...) -> None: ...

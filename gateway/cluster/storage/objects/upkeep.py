@@ -208,7 +208,8 @@ class Upkeep:
             digest
             for digest, holders in survey.holders.items()
             # only one member at a time removes a surplus copy
-            if len(holders) > copies and max(holders, key=partial(rank, digest)) == members.own
+            if len(holders) > copies
+            and max(holders, key=partial(rank, digest)) == members.own
             and await self._replicas.is_intact_on(digest, holders - {members.own}, copies=copies)
         ]
         if surplus:

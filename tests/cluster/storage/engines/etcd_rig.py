@@ -38,6 +38,9 @@ class Request:
     def SerializeToString(self) -> bytes:
         return self.data
 
+    def ByteSize(self) -> int:
+        return len(self.data)
+
 
 def _field(number: int, value: str | bytes | int) -> bytes:
     if isinstance(value, int):

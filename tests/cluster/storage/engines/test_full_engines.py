@@ -8,15 +8,18 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from nats.aio.msg import Msg
 
-from gateway.api.management.wire import Redundancy
-from gateway.cluster.storage.engine import Engine, RedundantEngine, WriteIdentity
+from gateway.api.management.wire import EtcdSettings, Redundancy
+from gateway.cluster.storage.engine import Engine, NoAnswer, RedundantEngine, SessionEndedError, WriteIdentity
+from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.engines.nats_engine import NatsEngine
 from gateway.cluster.storage.engines.nats_link import NatsLink
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_INVALID
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction
 from gateway.core.errors import GatewayError
+from gateway.features.demo.ports import free_port
 from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.copies import contents, running_copy
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
@@ -69,6 +72,31 @@ def test_a_full_etcd_allows_reads_and_deletions_also_after_a_restart(tmp_path: P
         asyncio.run(run(etcd))
 
 
+def test_a_deletion_in_a_full_etcd_is_not_applied_again(tmp_path: Path) -> None:
+    async def run(etcd: EtcdMembers) -> None:
+        async with (
+            etcd_rig.open_engine(etcd, "plant") as engine,
+            etcd_rig.open_engine(etcd, "plant") as other,
+        ):
+            await engine.change(Put(b"a", b"1"))
+            identity = WriteIdentity(await engine.open_session(), 1)
+            await fill(engine)
+            assert (await engine.change(Delete(b"a"), identity)).count == 1
+            with pytest.raises(SessionEndedError):
+                await engine.change(Delete(b"a"), identity)
+            revision = (await engine.change(Delete(b"fill/", b"fill0"))).revision
+            for command in (("compact", "--physical", str(revision)), ("defrag",), ("alarm", "disarm")):
+                etcd.control(*command)
+            await other.change(Put(b"a", b"2"))
+            with pytest.raises(SessionEndedError):
+                await other.change(Delete(b"a"), identity)
+            assert (await other.look(b"a")).held
+            await engine.change(Put(b"b", b"1"))
+
+    with EtcdMembers(tmp_path, quota_backend_bytes=3_000_000) as etcd:
+        asyncio.run(run(etcd))
+
+
 def test_a_call_that_is_too_large_for_etcd_is_invalid(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
         async with etcd_rig.open_engine(etcd) as engine:
@@ -90,6 +118,12 @@ def test_etcd_reports_how_many_more_members_may_fail(tmp_path: Path) -> None:
             assert await redundancy_with(engine, absent=0) == Redundancy(1)
             etcd.kill(2)
             assert await redundancy_with(engine, absent=1) == Redundancy(0, etcd.settings().addresses[2:])
+            *listed, new = etcd.settings().addresses
+            outdated = EtcdEngine(EtcdSettings((*listed, old := f"127.0.0.1:{free_port()}")), cluster="plant")
+            try:
+                assert await outdated.redundancy() == Redundancy(absent=(old,), unlisted=(new,))
+            finally:
+                await outdated.close()
             etcd.kill(1)
             assert await engine.redundancy() == Redundancy(0, etcd.settings().addresses[1:])
 
@@ -120,6 +154,42 @@ def test_a_full_nats_allows_reads_also_after_a_restart(tmp_path: Path, server: s
             assert contents(copy)[b"a"] == b"1"
 
     with NatsServers(tmp_path, sync=server, more=more) as nats:
+        asyncio.run(run(nats))
+
+
+@pytest.mark.long
+def test_a_stream_at_its_own_limit_is_full(tmp_path: Path) -> None:
+    async def run(nats: NatsServers) -> None:
+        link = NatsLink(nats.settings())
+        try:
+            config = {"name": "small", "subjects": ["small"], "discard": "new", "max_bytes": 100}
+            await link.request("$JS.API.STREAM.CREATE.small", config)
+            with pytest.raises(Failure, match="is full"):
+                await link.request("small", data=bytes(200))
+        finally:
+            await link.close()
+
+    with NatsServers(tmp_path) as nats:
+        asyncio.run(run(nats))
+
+
+@pytest.mark.long
+def test_a_failure_of_nats_to_store_a_message_is_not_reported_as_full(tmp_path: Path) -> None:
+    async def fail(message: Msg) -> None:
+        await message.respond(
+            b'{"error": {"code": 503, "err_code": 10077, "description": "input/output error"}}'
+        )
+
+    async def run(nats: NatsServers) -> None:
+        link = NatsLink(nats.settings(), timeout_s=0.1)
+        try:
+            await (await link.connection()).client.subscribe("broken", cb=fail)
+            with pytest.raises(NoAnswer, match="cannot store the message: input/output error"):
+                await link.request("broken")
+        finally:
+            await link.close()
+
+    with NatsServers(tmp_path) as nats:
         asyncio.run(run(nats))
 
 

@@ -66,6 +66,23 @@ def test_an_empty_bucket_is_reported_without_a_download(tmp_path: Path, bucket: 
     asyncio.run(run())
 
 
+def test_a_single_lost_chunk_is_reported_after_a_start(
+    tmp_path: Path, bucket: MemoryBucket, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(census, "SAMPLE_CHUNKS", 0)
+
+    async def run() -> None:
+        engine = StoreEngine()
+        async with members(tmp_path, engine=engine, s3=S3, cluster="plant") as (alone,):
+            await alone.upload("film", b"content")
+        bucket.remove(next(bucket.names("plant/chunks/")))
+        monkeypatch.setattr(census, "MOVED_S", 0.05)
+        async with members(tmp_path, engine=engine, s3=S3, cluster="plant") as (alone,):
+            await until(lambda: alone.objects.status().lost_keys == ("film",))
+
+    asyncio.run(run())
+
+
 def test_chunks_that_a_member_has_yet_to_move_are_not_reported(tmp_path: Path, bucket: MemoryBucket) -> None:
     async def run() -> None:
         async with members(tmp_path, s3=S3, cluster="plant") as (alone,):
