@@ -199,7 +199,7 @@ def test_the_law_fails_for_faulty_code(mutant, monkeypatch):
     owner, name, replacement, violation = MUTANTS[mutant]
     monkeypatch.setattr(owner, name, replacement)
     with pytest.raises(AssertionError, match=violation):
-        list(map(simulate, (0, 10, *range(11, 30))))  # one of the first two is usually enough
+        list(map(simulate, (0, 122, 17, *range(10, 30))))  # one of the first three is usually enough
 
 
 @pytest.mark.slow
