@@ -28,7 +28,8 @@ def with_object_copies(view: ClusterView, state: ObjectState) -> ClusterView:
     """Add the copies to a member's status, and limit the failures tolerated to what the objects survive.
 
     The count may be a few seconds old, so it includes only the members that are connected now. Without a
-    current count, nothing is promised.
+    current count, nothing is promised. A member whose storage platform is down has none, so the others then
+    promise nothing either.
     """
     count = state.count
     if count is None:
@@ -43,7 +44,9 @@ def with_object_copies(view: ClusterView, state: ObjectState) -> ClusterView:
 
     return replace(
         view,
-        survives=0 if count.is_late else max(0, min(view.survives, spare)),
+        survives=0
+        if count.is_late or able.intersection(state.members_away)
+        else max(0, min(view.survives, spare)),
         quorum_survives=view.spare_voters,
         members=tuple(replace(member, chunks=chunks_of(member.number)) for member in view.members),
         objects=ObjectCopiesView(
