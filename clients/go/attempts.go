@@ -124,7 +124,8 @@ func (retries *attempts) handleFailure(ctx context.Context, err error, wasSent b
 		retries.site.tokens.invalidate(retries.token)
 		return nil
 	}
-	if !errors.Is(callErr, Unavailable) && !errors.Is(callErr, Unknown) || callErr.Field == "identity.session" {
+	if !errors.Is(callErr, Unavailable) && !errors.Is(callErr, Unknown) || callErr.Field == "identity.session" ||
+		callErr.Field == "site" && !retries.mayBeApplied { // another site is down
 		return callErr
 	}
 	retries.mayBeApplied = retries.mayBeApplied || wasSent && errors.Is(callErr, Unknown)

@@ -20,7 +20,11 @@ from edge_gateway import attempts, liveness, watches
 from edge_gateway.errors import Silent
 from edge_gateway.gateways import Gateway, address_of
 
+from gateway.cluster.keyvalue.rejections import WriteDeniedError
+from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.cluster.storage.rpc.storage_service import StorageService
+from gateway.core.errors import GatewayError
 from tests.clients.programs import CLIENTS, node, run
 from tests.clients.sdk_rig import MIB, ResponseDropper, make_client
 from tests.cluster.storage.applications.application_rig import in_loop
@@ -94,6 +98,28 @@ async def test_write_without_any_response_raises_unknown(
         dropper.reason, dropper.delay_s = REASON_UNAVAILABLE, 0.15
         with pytest.raises(eg.Unavailable, match="no gateway responded within 3 s"):
             await client.write("a", "3")
+
+
+@in_loop
+async def test_write_is_not_retried_while_another_site_is_down(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with members(tmp_path) as (member,), make_client(member, timeout_s=20) as client:
+        await client.write("a", "1")
+        down, errors = GatewayError("nothing was written: south does not respond"), []
+
+        async def reject(*_arguments: Any) -> None:
+            raise errors.pop(0)
+
+        monkeypatch.setattr(StorageService, "_execute", reject)
+        errors += [down, down]
+        with pytest.raises(eg.Unavailable, match=r"^nothing was written: south") as error:
+            await client.write("a", "2")
+        assert (error.value.field, error.value.found, len(errors)) == ("site", "south", 1)
+        # An attempt without a response may still be applied, so the rejection of the next is not final.
+        errors[:] = [NoAnswer("lost", may_have_happened=True), down, WriteDeniedError("third attempt")]
+        with pytest.raises(eg.Denied, match="third attempt"):
+            await client.write("a", "2")
 
 
 @in_loop

@@ -108,6 +108,7 @@ export class Attempts {
     }
     const isFinal = !(error instanceof Unavailable || error instanceof Unknown);
     if (isFinal || error.field === "identity.session") throw error;
+    if (error.field === "site" && !this.mayBeApplied) throw error; // another site is down
     if (error instanceof Silent && this.#timeoutCount < DOUBLINGS_MAX) this.#timeoutCount += 1;
     if (error instanceof Silent && this.#isTransfer && this.#transferMs < TRANSFER_MAX_MS) {
       this.#transferMs = Math.min(2 * this.#transferMs, TRANSFER_MAX_MS);

@@ -117,6 +117,8 @@ class Attempts:
             return
         if not isinstance(error, Unavailable | Unknown) or error.field == "identity.session":
             raise error
+        if error.field == "site" and not self.may_have_happened:  # another site is down
+            raise error
         if isinstance(error, Silent) and self._timeout_count < SILENCES_MAX:
             self._timeout_count += 1
         if isinstance(error, Silent) and self._is_transfer and self._transfer_s < TRANSFER_MAX_S:

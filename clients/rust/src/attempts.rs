@@ -131,7 +131,8 @@ impl Attempts {
             self.gateways.tokens.discard(&self.token);
             return Ok(());
         }
-        if !error.is_transient() {
+        let is_site_down = error.field == "site" && !self.may_have_been_applied;
+        if !error.is_transient() || is_site_down {
             return Err(error);
         }
         if self.has_wait_expired() {

@@ -6,6 +6,7 @@ Released peers send only the text of an error, and match it themselves, so the t
 from __future__ import annotations
 
 import enum
+import re
 from typing import Final
 
 from gateway.cluster.keyvalue.guards import LOCKED
@@ -70,6 +71,12 @@ def classify_error(error: GatewayError) -> RejectionKind:
         return RejectionKind.INVALID
     is_denied = isinstance(error, WriteDeniedError) or ErrorCause.parse(str(error)) is ErrorCause.DENIED
     return RejectionKind.DENIED if is_denied else RejectionKind.TEMPORARY
+
+
+def silent_site(error: GatewayError) -> str:
+    """Return the site whose silence has ended an all-or-none write, or an empty string."""
+    match = re.match(r"nothing was written: (?:.*?; )??(\S+) does not respond(?:;|$)", str(error))
+    return match[1] if match else ""
 
 
 def build_error(text: str, kind: RejectionKind = RejectionKind.TEMPORARY) -> GatewayError:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, TypeAlias
 
-from gateway.cluster.replication.rivals import POLICY, CostComparison, Costs
-
 SMOOTHING_WEIGHT: Final = 0.7  # smoothing weight of the latest period
 IMPROVEMENT_THRESHOLD: Final = 0.8  # move only if the wait falls below this fraction of the current one
+PERIOD_S: Final = 3600.0
 MOVE_S: Final = 2.0  # how long writes are blocked while leadership moves
 
 Delays: TypeAlias = Mapping[tuple[str, str], float]
@@ -16,35 +15,22 @@ Delays: TypeAlias = Mapping[tuple[str, str], float]
 
 
 class LeaderChoice:
-    """Chooses the leading site of one prefix. Call `measure` hourly and `end_day` daily."""
+    """Chooses the leading site of one prefix. Call `measure` hourly."""
 
-    def __init__(self, sites: Collection[str], leader: str, costs: Costs | None = None) -> None:
-        """Initialise the choice. `sites` are the candidates and `leader` is the current leader."""
-        self._sites: Final = tuple(sites)
-        self._best = leader  # the policy's own choice
+    def __init__(self, sites: Collection[str]) -> None:
+        """Initialise the choice. `sites` are the candidates."""
         self._writes: dict[str, float] = {}
-        self.rivals: Final = CostComparison(self._sites, costs)
+        self.waits_s = dict.fromkeys(sites, 0.0)  # the clients' expected wait per period, by leading site
 
-    @property
-    def leader(self) -> str:
-        """The site that should lead."""
-        return self._best if self.rivals.active_choice == POLICY else self.rivals.active_choice
-
-    def measure(self, writes: Mapping[str, float], delays: Delays, *, period_s: float = 3600.0) -> str:
+    def measure(self, leader: str, writes: Mapping[str, float], delays: Delays) -> str:
         """Record each site's number of writes in the last period, and return the site that should lead."""
-        costs = {site: total_latency_s(site, writes, delays) for site in self._sites}
-        costs[POLICY] = costs[self._best]
         for site in {**self._writes, **writes}:
             before = self._writes.get(site, 0.0)
             self._writes[site] = before + SMOOTHING_WEIGHT * (writes.get(site, 0.0) - before)
-        expected = {site: total_latency_s(site, self._writes, delays) for site in self._sites}
-        best = min(self._sites, key=expected.__getitem__)
-        move = leader_change_cost_s(self._writes, period_s)
-        if expected[best] + move < IMPROVEMENT_THRESHOLD * expected[self._best]:
-            self._best = best
-            costs[POLICY] += move
-        self.rivals.add(costs)
-        return self.leader
+        waits_s = self.waits_s = {site: total_latency_s(site, self._writes, delays) for site in self.waits_s}
+        best = min(waits_s, key=waits_s.__getitem__)
+        move_s = leader_change_cost_s(self._writes, PERIOD_S)
+        return best if waits_s[best] + move_s < IMPROVEMENT_THRESHOLD * waits_s.get(leader, 0.0) else leader
 
 
 def total_latency_s(leader: str, writes: Mapping[str, float], delays: Delays) -> float:

@@ -48,8 +48,8 @@ class SiteLine(Model):
         None,
         ge=0,
         le=1e9,
-        description="Maximum amount that rules with the policy `cost` may spend on this line in 30 "
-        "days. Urgent changes may exceed it.",
+        description="Maximum cost of all traffic on this line in 30 days. Beyond it, rules with the policy "
+        "`cost` send only urgent changes.",
     )
     round_trip_ns: Annotated[int, Duration(high="1m")] = Field(
         "0s",

@@ -70,21 +70,19 @@ def adaptive(accesses: list[Access]) -> tuple[float, float]:
 
 def latency(accesses: list[Access]) -> tuple[float, float]:
     """Return the seconds that clients wait with the policy and with the best fixed leading site."""
-    choice, leader, waited = LeaderChoice(SITES, HOME), HOME, 0.0
+    choice, leader, waited = LeaderChoice(SITES), HOME, 0.0
     fixed = dict.fromkeys(SITES, 0.0)
-    for hour, now in by_hour(accesses):
+    for _, now in by_hour(accesses):
         writes = {
             site: float(sum(access.is_write for access in now if access.site == site)) for site in SITES
         }
         waited += total_latency_s(leader, writes, DELAYS)
         for site in SITES:
             fixed[site] += total_latency_s(site, writes, DELAYS)
-        new = choice.measure(writes, DELAYS)
+        new = choice.measure(leader, writes, DELAYS)
         if new != leader:
             waited += sum(writes.values()) * 2 / 3600 * 1
             leader = new
-        if hour % 24 == 23:
-            choice.rivals.end_day()
     return waited, min(fixed.values())
 
 

@@ -13,7 +13,7 @@ import grpc
 from google.protobuf.descriptor import Descriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError
+from gateway.cluster.keyvalue.rejections import InvalidWriteError, WriteDeniedError, silent_site
 from gateway.cluster.storage.engine import NoAnswer, SessionEndedError
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import (
@@ -279,5 +279,6 @@ def as_failure(error: BaseException) -> Failure | None:
         text = "the session has ended, and it is unknown whether this was already written. Open a new session"
         return Failure(REASON_UNKNOWN, text, field="identity.session")
     if isinstance(error, GatewayError):
-        return Failure(REASON_UNAVAILABLE, str(error))
+        site = silent_site(error)  # no other member could do better, so the clients do not retry
+        return Failure(REASON_UNAVAILABLE, str(error), field="site" if site else "", found=site)
     return None

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import ssl
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
@@ -52,7 +54,7 @@ class Neighbour:
         self.routes: tuple[SiteRoute, ...] = tuple(sorted(routes, key=lambda way: way.price))
         self.link: SiteLink | None = None
         self.last_error = "no connection attempt yet"
-        self.since_s = 0.0  # event loop time of the last change
+        self.since_s = asyncio.get_running_loop().time()  # event loop time of the last change
         self.changed = asyncio.Event()
 
     def set(self, link: SiteLink | None, error: str = "") -> None:
@@ -85,6 +87,7 @@ class SiteConnections:
         self.neighbours: Final = {name: Neighbour(name, routes) for name, routes in neighbours.items()}
         self.handlers: Mapping[type[SiteRequest], Handler] = {}
         self._links: Final[set[SiteLink]] = set()
+        self._closed_bytes: Final = Counter[tuple[str, str]]()
 
     @property
     def local_site(self) -> str:
@@ -100,6 +103,18 @@ class SiteConnections:
         """Return whether the connection to a site is up."""
         neighbour = self.neighbours.get(site)
         return neighbour is not None and neighbour.link is not None and neighbour.link.is_up
+
+    def down_s(self, site: str) -> float:
+        """Return for how long a site has had no connection, or 0."""
+        since_s = self.neighbours[site].since_s if site in self.neighbours else -math.inf
+        return 0.0 if self.is_reachable(site) else asyncio.get_running_loop().time() - since_s
+
+    def traffic(self) -> Mapping[tuple[str, str], int]:
+        """Return the bytes of all connections so far. See `SiteLines.traffic`."""
+        totals = self._closed_bytes.copy()
+        for link in self._links:
+            totals[link.site, link.line] += link.ip_bytes
+        return totals
 
     def metrics(self, site: str) -> LinkMetrics | None:
         """Return the measurements of the connection to a site, or None if there is no connection."""
@@ -188,6 +203,8 @@ class SiteConnections:
     def _on_link_lost(self, link: SiteLink) -> None:
         self._links.discard(link)
         neighbour = self.neighbours.get(link.site)
+        if neighbour is not None:
+            self._closed_bytes[link.site, link.line] += link.ip_bytes
         if neighbour is not None and neighbour.link is link:
             reason = link.handshake.result() if link.handshake.done() else ""
             neighbour.set(None, reason or "connection lost")

@@ -83,9 +83,15 @@ class SiteLink:
         self._on_lost: Final = lost
         self._waiting: Final[dict[int, asyncio.Future[ResponseReceived | str]]] = {}
         self._handler_tasks: Final[dict[int, asyncio.Task[None]]] = {}
-        self.pump: Final = (
-            Pump(self, clock=clock, loop=loop, traffic=Traffic()) if connection is None else None
-        )
+        self._traffic: Final = Traffic() if connection is None else connection.traffic
+        self.pump: Final = None if connection else Pump(self, clock=clock, loop=loop, traffic=self._traffic)
+
+    @property
+    def ip_bytes(self) -> int:
+        """The size of the connection's IP packets in both directions, or else of its messages."""
+        pump, traffic = self.pump if self.connection is None else self.connection.pump, self._traffic
+        measured = traffic.ip_bytes + (0 if pump is None else pump.ip_bytes)
+        return measured or traffic.bytes_sent + traffic.bytes_received
 
     @property
     def _wire(self) -> Pump | Connection:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from typing import Final
 
 from gateway.cluster.replication.cost import GIGABYTE
@@ -22,17 +23,17 @@ class LinkBudgets:
         }
         self._clock: Final = clock
         self.spent: dict[str, dict[int, float]] = {}  # by line and day; persisted
+        self._charged: Mapping[tuple[str, str], int] = {}
 
-    def _price(self, site: str, line: str) -> float:
-        link = self._links.get((site, line))
-        return 0.0 if link is None else link.price
-
-    def charge(self, site: str, line: str, size: int) -> bool:
-        """Record that `size` bytes were sent, and return whether they cost money."""
-        if price := self._price(site, line):
-            days, today = self.spent.setdefault(f"{site}/{line}", {}), self._clock.wall_ns() // DAY_NS
-            days[today] = days.get(today, 0.0) + price * size / GIGABYTE
-        return bool(price)
+    def charge(self, traffic: Mapping[tuple[str, str], int]) -> bool:
+        """Charge what `SiteLines.traffic` has gained since the last call. Return whether a budget paid."""
+        before, self._charged, has_spent = self._charged, traffic, False
+        for (site, line), link in self._links.items():
+            size = traffic.get((site, line), 0) - before.get((site, line), 0)
+            if link.budget is not None and link.price and size > 0:
+                days, today = self.spent.setdefault(f"{site}/{line}", {}), self._clock.wall_ns() // DAY_NS
+                days[today], has_spent = days.get(today, 0.0) + link.price * size / GIGABYTE, True
+        return has_spent
 
     def remaining(self, site: str, line: str) -> float | None:
         """Return the remaining budget of a line, or None if it has no budget."""
@@ -45,13 +46,14 @@ class LinkBudgets:
 
     def affordable_bytes(self, site: str, line: str) -> float:
         """Return the number of bytes that the remaining budget pays for."""
-        left, price = self.remaining(site, line), self._price(site, line)
+        left = self.remaining(site, line)
+        price = 0.0 if left is None else self._links[site, line].price
         return math.inf if left is None or not price else left / price * GIGABYTE
 
     def warnings(self) -> list[str]:
         """Return a warning for each exhausted budget."""
         return [
-            f"the budget of the line {line} to {site} is exhausted: only urgent changes use it"
+            f"the budget of the line {line} to {site} is exhausted: rules with `cost` send only urgent changes"
             for site, line in self._links
             if (left := self.remaining(site, line)) is not None and left <= 0
         ]

@@ -31,16 +31,13 @@ class LeadershipPort(Protocol):
 
 
 class NearestLeader:
-    """Chooses the leading site of each rule.
-
-    Call `record_writes` with write counts, `end_hour` hourly and `end_day` daily.
-    """
+    """Chooses the leading site of each rule. Call `record_writes` with counts, and `end_hour` hourly."""
 
     def __init__(self, lines: SiteLines, rules: Sequence[SiteRule], leads: LeadershipPort) -> None:
         self._lines: Final = lines
         self._leads: Final = leads
         self._choices: Final = {
-            rule.match: LeaderChoice(rule.at, rule.lead)
+            rule.match: LeaderChoice(rule.at)
             for rule in rules
             if rule.lead and POLICY in rule.policies and lines.local_site in rule.at
         }
@@ -71,12 +68,9 @@ class NearestLeader:
         for site in (own_site, *self._lines.others):
             self._delays[site, site] = LOCAL_WRITE_S
         for match, choice in self._choices.items():
-            best = choice.measure(self._writes.pop(match, {}), self._delays)
-            if (
-                self._leads.leader_of(match) == own_site
-                and own_site != best
-                and self._lines.is_reachable(best)
-            ):
+            leader = self._leads.leader_of(match)
+            best = choice.measure(leader, self._writes.pop(match, {}), self._delays)
+            if leader == own_site != best and self._lines.is_reachable(best):
                 try:
                     await self._leads.transfer_leadership(match, best)
                 except GatewayError as error:
@@ -85,19 +79,13 @@ class NearestLeader:
                         extra={"site": best, "reason": str(error)},
                     )
 
-    def end_day(self) -> None:
-        """Choose between the policy and each fixed leading site, based on their results so far."""
-        for choice in self._choices.values():
-            choice.rivals.end_day()
-
     def verdicts(self, match: str) -> Collection[Verdict]:
-        """Return the current leader, and how long clients would have waited with each alternative."""
+        """Return the current leader, and how long clients would wait with each alternative."""
         choice = self._choices.get(match)
         if choice is None:
             return ()
-        summary = f"{self._leads.leader_of(match)} leads, {choice.leader} is the nearest"
-        return (
-            Verdict(
-                policy=POLICY, says=summary, rivals=choice.rivals.totals(), unit="s of client waiting time"
-            ),
-        )
+        leader, waits_s = self._leads.leader_of(match), choice.waits_s
+        nearest = f"{min(waits_s, key=waits_s.__getitem__)} is the nearest"
+        summary = f"{leader} leads, {nearest if any(waits_s.values()) else 'no writes are counted yet'}"
+        figures = {f"seconds of waiting per hour if {site} leads": wait_s for site, wait_s in waits_s.items()}
+        return (Verdict(policy=POLICY, says=summary, figures=figures),)

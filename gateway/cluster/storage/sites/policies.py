@@ -167,8 +167,7 @@ class Policies:
         figures = self._lines.metrics(backlog.site)
         if figures is not None and transfer is not None and "auto_tune" in policies.rule.policies:
             policies.tuner.measure(transfer, round_trip_s=figures.round_trip_s, now_s=self._now_s())
-        if figures is not None and "cost" in policies.rule.policies:
-            self._has_spent |= self._budgets.charge(backlog.site, figures.line, size)
+        self._has_spent |= self._budgets.charge(self._lines.traffic())
 
     def is_paused(self, backlog: Backlog) -> bool:
         """Return whether a policy holds these changes back on purpose."""
@@ -269,6 +268,7 @@ class Policies:
                 {match: count for match, count in counts.items() if self._is_measured(match)}
                 for counts in use.pop_totals()
             )
+            self._has_spent |= self._budgets.charge(self._lines.traffic())
             self._unused.record_use([*read, *written])
             self.advisor.record_lags(self.backlogs)
             if self._nearest is not None:
@@ -366,8 +366,6 @@ class Policies:
                 if hour % 24 == 0:
                     self._policies_for(site, match).end_day()
         self._shift, self._previous_backlogs = shift, waiting
-        if hour % 24 == 0 and self._nearest is not None:
-            self._nearest.end_day()
         return True
 
     def _start_shift(self, site: str, shift: int) -> None:

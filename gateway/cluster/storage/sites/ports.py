@@ -79,6 +79,14 @@ class SiteLines(Protocol):
         """Return whether the site's agent is currently reachable."""
         ...
 
+    def down_s(self, site: str) -> float:
+        """Return for how long the site has been unreachable, or 0."""
+        ...
+
+    def traffic(self) -> Mapping[tuple[str, str], int]:
+        """Return the IP bytes of this agent's connections so far, in both directions, by site and line."""
+        ...
+
     def metrics(self, site: str) -> LinkMetrics | None:
         """Return the measurements of the connection to a site, or None while it is unreachable."""
         ...

@@ -14,7 +14,9 @@ provides `store` and `clock`.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
+from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Self
@@ -129,6 +131,7 @@ class PlantSite:
         self.parts: Sequence[Part] = ()
         self.failures: list[BaseException] = []  # exceptions from parts, which should never raise
         self._tasks: list[asyncio.Task[Any]] = []
+        self.carried = Counter[str]()
 
     @property
     def others(self) -> Collection[str]:
@@ -141,6 +144,13 @@ class PlantSite:
     def is_reachable(self, site: str) -> bool:
         return self.plant.is_link_up(self.local_site, site) and self.plant[site].is_running
 
+    def down_s(self, site: str) -> float:
+        return math.inf if self.plant.knows_outages and not self.is_reachable(site) else 0.0
+
+    def traffic(self) -> dict[tuple[str, str], int]:
+        """Return the bytes of the messages since this agent started, except for those that were lost."""
+        return {(site, "line"): size for site, size in self.carried.items()}
+
     def metrics(self, site: str) -> LinkMetrics | None:
         """Return the link measurements; see `SiteLines.metrics`."""
         if not self.is_reachable(site):
@@ -151,6 +161,7 @@ class PlantSite:
     async def start(self) -> None:
         """Start a new agent on the existing store."""
         self.parts = ()  # the previous agent's parts must not respond meanwhile
+        self.carried.clear()
         self.copy = StoreCopy(self.engine)
         self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.local_site}")]
         while True:
@@ -191,16 +202,22 @@ class PlantSite:
         try:
             async with asyncio.timeout(within_s):
                 await plant.travel(self.local_site, site)
+                self._carry(site, data)
                 response = await plant[site].handle_request(
                     self.local_site, msgspec.msgpack.decode(data, type=type(request))
                 )
                 data = msgspec.msgpack.encode(response)
                 await plant.travel(site, self.local_site)
+                self._carry(site, data)
                 return msgspec.msgpack.decode(data, type=request.answer)
         except TimeoutError:
             raise SiteUnreachableError(
                 f"no response from {site} within {within_s:g} s", may_have_happened=True
             ) from None
+
+    def _carry(self, site: str, data: bytes) -> None:
+        self.carried[site] += len(data)
+        self.plant[site].carried[self.local_site] += len(data)
 
     async def handle_request(self, sender: str, request: SiteRequest) -> Any:
         """Handle a request from another site, to completion even if the sender stops waiting."""
@@ -239,6 +256,8 @@ class LinkedSites:
         self.delay_s = 0.02
         self.loss = 0.0
         self._cut: set[tuple[str, str]] = set()
+        # Otherwise a coordinator finds them only through its timeouts. Campaigns need both cases.
+        self.knows_outages = seed % 3 == 1
         self.sites: dict[str, PlantSite] = {}
         for name in names:
             self.sites[name] = PlantSite(self, name)

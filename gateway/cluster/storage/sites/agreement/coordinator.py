@@ -59,6 +59,7 @@ from gateway.core.errors import GatewayError
 from gateway.core.timing.backoff import BasicBackoff
 
 PROMISE_TIMEOUT_S: Final = 10.0  # the write is aborted if a site does not promise within this time
+RECONNECT_S: Final = 5.0  # a site counts as down after this time, which a handover of its agent may take
 LOCK_TIMEOUT_S: Final = 12.0  # how long a write waits for other writes to the same keys
 RETRY_DELAY_S: Final = 0.05  # initial retry delay; grows with each attempt
 RETRY_DELAY_S_MAX: Final = 1.0
@@ -195,14 +196,17 @@ class Coordinator:
         return locks[0] if locks else "a concurrent write changed the keys"
 
     async def _wait_for_handshakes(self, plan: WritePlan) -> None:
-        """Wait for each site's handshake with this agent, since only a handshake reveals that the store was
-        restored.
+        """Wait until each site is connected and has greeted this agent. Raises `GatewayError` if one is down.
+
+        Only a handshake reveals that the store was restored.
         """
-        now_s = asyncio.get_running_loop().time
+        now_s, lines = asyncio.get_running_loop().time, self._lines
         until_s = now_s() + PROMISE_TIMEOUT_S
-        while sites := [site for site in sorted(plan.shares) if not self._stream.has_greeted(site)]:
+        while sites := [
+            site for site in sorted(plan.shares) if lines.down_s(site) or not self._stream.has_greeted(site)
+        ]:
             if unreachable := [
-                site for site in sites if now_s() > until_s or not self._lines.is_reachable(site)
+                site for site in sites if now_s() > until_s or lines.down_s(site) >= RECONNECT_S
             ]:
                 errors = [f"{site} does not respond" for site in unreachable]
                 raise GatewayError(f"nothing was written: {'; '.join(errors)}")

@@ -119,6 +119,7 @@ def test_step_is_not_streamed_and_its_rollback_restores_the_labels() -> None:
             await sites.program("north").change(labelled_write(b"a/1", b"old", state="released"))
             await asyncio.sleep(1)
             before, histories = version_at(south, b"a/1"), [record(north), record(west)]
+            sites.knows_outages = False
             sites.cut("north", "west")
             with pytest.raises(GatewayError, match="west does not respond"):
                 await sites.program("north").change(Put(b"a/1", b"step"))

@@ -13,6 +13,7 @@ from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.entries import DETAILS, Details, Manifest
 from gateway.cluster.storage.platform import AGENT, remove_guards
+from gateway.cluster.storage.rpc.calls import as_failure
 from gateway.cluster.storage.sites.agreement.records import PROMISES
 from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.wire.changes import end_of
@@ -89,6 +90,27 @@ def test_nothing_is_written_while_a_site_is_unreachable() -> None:
     run(main())
 
 
+@pytest.mark.parametrize("kind", [True, "undo"])
+def test_no_step_is_taken_while_a_site_is_known_to_be_down(kind) -> None:
+    async def main() -> None:
+        rules = [SiteRule(match="a/*", at=["north", "south", "west"], all_or_none=kind)]
+        async with LinkedSites(1, lambda site: make_agent_parts(rules, site)) as plant:
+            north, south, _ = plant.sites.values()
+            await asyncio.sleep(1)
+            await writer(north).change(Put(b"a/1", b"a"))
+            await asyncio.sleep(10)
+            plant.cut("north", "west")
+            started_s, before = asyncio.get_running_loop().time(), south.copy.get(b"a/1")
+            with pytest.raises(GatewayError) as error:
+                await writer(north).change(Put(b"a/1", b"b"))
+            assert asyncio.get_running_loop().time() - started_s < 0.1
+            assert south.copy.get(b"a/1") == before
+            failure = as_failure(error.value)
+            assert (failure.code.name, failure.field, failure.found) == ("UNAVAILABLE", "site", "west")
+
+    run(main())
+
+
 @pytest.mark.integration
 def test_promise_is_kept_until_the_coordinator_returns() -> None:
     async def main() -> None:
@@ -99,6 +121,7 @@ def test_promise_is_kept_until_the_coordinator_returns() -> None:
                 await anext(updates)
             plant.cut("north", "south")
             await asyncio.sleep(3600)
+            plant.knows_outages = False
             with pytest.raises(
                 GatewayError, match="nothing was written: north has an all-or-none write in progress"
             ):
@@ -228,7 +251,7 @@ def test_steps_are_undone_in_reverse_order_if_a_later_one_fails() -> None:
                 == user_keys(west)
                 == {b"steps/1": b"a", b"steps/2": b"a"}
             )
-            history = record(south)
+            history, plant.knows_outages = record(south), False
             plant.cut("north", "west")
             change = Transaction((), (Put(b"steps/1", b"b"), Delete(b"steps/2"), Put(b"steps/3", b"b")))
             with pytest.raises(GatewayError, match="nothing was written: west does not respond"):
@@ -259,6 +282,7 @@ def test_key_changed_since_a_step_is_not_rolled_back() -> None:
         async with LinkedSites(1, lambda site: make_agent_parts(STEPS, site)) as plant:
             await asyncio.sleep(1)
             north, south, _ = plant.sites.values()
+            plant.knows_outages = False
             plant.cut("north", "west")
             change = Transaction((), (Put(b"steps/1", b"a"), Put(b"steps/2", b"a")))
             with pytest.raises(GatewayError, match="west does not respond"):

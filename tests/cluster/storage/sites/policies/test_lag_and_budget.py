@@ -181,3 +181,19 @@ def test_conflicts_lists_stuck_keys_and_lost_fields():
         assert user_keys(plant["south"])[b"a/1"] == b'{"by":"%s"}' % loser.encode()
 
     plant.play(story)
+
+
+def test_a_budget_pays_for_other_rules_and_for_both_directions():
+    rules = [{**RULE, "policies": ["cost"]}, {"match": "b/*", "at": TWO}]
+    plant = MonitoredPlant(rules, line={"price": 1e5, "budget": 1})
+
+    async def story():
+        await plant.upload("south", b"b/1", b"1" * 11_000)
+        await asyncio.sleep(15)
+        await plant.write("north", b"a/1")
+        await asyncio.sleep(10)
+        assert list(user_keys(plant["south"])) == [b"b/1"]
+        for site in TWO:
+            assert any("is exhausted" in text for text in plant.warnings(site))
+
+    plant.play(story)

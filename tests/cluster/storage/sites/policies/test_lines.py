@@ -112,6 +112,11 @@ def test_requests_pass_both_ways_over_one_connection(tmp_path) -> None:
         with pytest.raises(SiteUnreachableError):
             await pending
         assert await north.lines.request("south", TextRequest("again")) == Text("south heard 5")
+        assert north.lines.down_s("south") == 0
+        for site, other in (north, "south"), (south, "north"):  # including the closed connection
+            before = site.lines.traffic()[other, "line"]
+            assert 3_000_000 < before < 3_200_000
+            await until(lambda: site.lines.traffic()[other, "line"] > before)  # noqa: B023 - heartbeats
 
     run(main, north, south)
 

@@ -177,7 +177,8 @@ def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
             counting.cancel()
             verdict = (await management_get(north, "explain", b'"orders/1"'))["lead"][0]
             assert verdict["says"] == "south leads, south is the nearest"
-            assert verdict["rivals"]["south"] < verdict["rivals"]["north"]
+            waits_s = verdict["figures"]
+            assert min(waits_s, key=waits_s.get) == "seconds of waiting per hour if south leads"
             with pytest.raises(GatewayError, match="by way of south, which leads these keys"):
                 await north.engine.change(Put(b"orders/1", b"b"))
             await south.engine.change(Put(b"orders/1", b"b"))
@@ -187,6 +188,34 @@ def test_leadership_moves_to_the_site_with_the_most_writes() -> None:
                 await pass_time(plant, 1)
             verdict = (await management_get(north, "explain", b'"orders/1"'))["lead"][0]
             assert verdict["says"].startswith("south leads")  # an idle day is no reason to move
+            for site in north, south:  # nor is a restart
+                await site.crash()
+                await site.start()
+            for _ in range(2):
+                await pass_time(plant, 1)
+            verdict = (await management_get(north, "explain", b'"orders/1"'))["lead"][0]
+            assert verdict["says"].startswith("south leads")
+
+    run(main())
+
+
+def test_leadership_follows_the_writers_on_every_day() -> None:
+    rules = [{"match": "orders/*", "at": AT, "lead": "north", "policies": ["latency"]}]
+
+    async def main() -> None:
+        async with make_plant(rules) as plant:
+            await asyncio.sleep(15)
+            for name, hours in ("south", 26), ("north", 2), ("south", 2):
+                writes = UseCounter(["orders/*"], plant[name].engine, member="1", run=str(hours))
+                counting = asyncio.create_task(writes.run())
+                for _ in range(hours):
+                    for _ in range(100):
+                        writes.write(b"orders/1")
+                    await asyncio.sleep(25)
+                    await pass_time(plant, 1)
+                counting.cancel()
+                verdict = (await management_get(plant["north"], "explain", b'"orders/1"'))["lead"][0]
+                assert verdict["says"] == f"{name} leads, {name} is the nearest"
 
     run(main())
 
