@@ -56,7 +56,7 @@ class KeyView(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = 0
     member: int = 0  # the member that responded
     age_s: float = 0.0  # time since the value was last confirmed to be current
-    may_be_stale: bool | None = None  # a policy has paused this copy; null from a cache, which cannot tell
+    may_be_stale: bool | None = None  # a policy has paused this copy; null from a cache that cannot tell
     notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
 
 
@@ -92,7 +92,7 @@ class ChangesView(msgspec.Struct, frozen=True, kw_only=True):
     revision: int
     changes: tuple[ChangeView, ...] = ()
     marks: tuple[HistoryMark, ...] = ()  # for the detection of a restore
-    notice: str | msgspec.UnsetType = msgspec.UNSET  # set if programs use another store
+    notice: str | msgspec.UnsetType = msgspec.UNSET  # programs use another store, or the copy is paused
 
 
 class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -221,6 +221,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         with bad_request():
             parsed = parse_cluster_request(request.method, request.path, request.form())
         call = partial(source.execute, parsed)
+        check_write(source, parsed)
         is_for_keys = parsed.action in {"get", "list", "put", "delete"}
         return future_from_callbacks(partial(without_old_copy, source, call) if is_for_keys else call)
 
@@ -284,6 +285,15 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         *rejected_routes(ports),
         Fallback(PATH, lambda request: _unmatched_request_error(server(request), request)),
     )
+
+
+def check_write(source: ClusterSource, request: ClusterRequest) -> None:
+    """Raise `ApiError` for a user's `put` that no program would see."""
+    from gateway.cluster.keyvalue.shadow_keys import unseen_write_error  # commands load this module
+
+    values = [request.value.encode()] if request.action == "put" else []
+    if error := unseen_write_error(source.programs_store(), values):
+        raise ApiError(MOVED, error)
 
 
 def without_old_copy(

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.clients import REQUEST_TIMEOUT_NS
+from gateway.cluster.incomplete_copies import incomplete_copy_error
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.keyvalue.watchers import Watchers
@@ -55,7 +56,8 @@ class CacheRequests:
         elif isinstance(body, ReadPiece):
             if (data := self._transfers.pop(body.digest, None)) is not None:
                 reply(_reply_with(id_, self._piece(body, data, body.digest, None)))
-            else:
+            else:  # the cache marks an incomplete copy, so this only requests its keys
+                incomplete_copy_error(member, body.first, body.end, now_ns=self._clock.monotonic_ns())
                 self._read(member, id_, reply, lambda: self._read_range(body, member.store))
         elif isinstance(body, WritePiece):
             data = self._transfers.pop(body.digest, b"")

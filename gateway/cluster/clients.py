@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
+from gateway.cluster.incomplete_copies import incomplete_copy_error
+from gateway.cluster.keyvalue.evicted_copies import has_eviction
 from gateway.cluster.keyvalue.queries import history_marks, look_up
 from gateway.cluster.keyvalue.reserved_keys import is_authority_update, is_move_update
-from gateway.cluster.keyvalue.shadow_keys import past_move_guard
+from gateway.cluster.keyvalue.shadow_keys import past_move_guard, unseen_write_error
 from gateway.cluster.keyvalue.watchers import Watchers
+from gateway.cluster.programs_store import programs_store
 from gateway.cluster.remote.vouching import authenticate_reply
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
 from gateway.cluster.wire.caching import CacheRequest
 from gateway.cluster.wire.changes import Follow
-from gateway.cluster.wire.commands import Operation, Outcome, Put
-from gateway.cluster.wire.files import FileRequest
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction
+from gateway.cluster.wire.files import FileReference, FileRequest
 from gateway.cluster.wire.frames import ClientRequest, RangeRequest, Reply, Signed, Vouch
 from gateway.cluster.wire.history import with_marks
 from gateway.core.errors import GatewayError
@@ -53,6 +56,8 @@ def execute(
     until_ns, body = now_ns + REQUEST_TIMEOUT_NS, request.what
     assert not isinstance(body, FileRequest)  # `MemberFiles` handles file requests
     assert not isinstance(body, CacheRequest)  # and `CacheRequests` those of caches
+    if isinstance(body, Follow | RangeRequest) and not is_local:
+        reply = partial(_reply_if_complete, member, body, reply, now_ns)
     if isinstance(body, Follow):
         watchers.add(request.id, body, partial(_reply_with_marks, member, body, reply), member.store, now_ns)
         return
@@ -74,6 +79,9 @@ def execute(
                 body.request, partial(_reply_with_signed, member, request.id, reply), now_ns
             )
         return
+    if not is_local and (error := unseen_write_error(programs_store(member.store), _user_values(body))):
+        reply(Reply(request.id, Outcome(member.store.revision, is_done=False, error=error)))
+        return
     propose = partial(
         member.submit,
         now_ns=now_ns,
@@ -85,6 +93,16 @@ def execute(
     )
     on_result = partial(_reply_with_result, request.id, reply)
     submit_write(rules, member, body, on_result, propose=propose, wall_ms=wall_ms, now_ns=now_ns)
+
+
+def _user_values(operation: Operation) -> Iterator[bytes]:
+    """Yield the values for users' keys, empty for a deletion. Files are left out: they may be shadows."""
+    steps = (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)
+    for step in steps:
+        if isinstance(step, Put | Delete) and not step.key.startswith(b"\0"):
+            value = step.value if isinstance(step, Put) else b""
+            if FileReference.of(value) is None:
+                yield value
 
 
 def submit_write(
@@ -165,6 +183,25 @@ def _reply_with_result(id_: int, reply: _ReplyCallback, result: RequestResult) -
         reply(Reply(id_, result))
     else:
         reply(Reply(id_, None, result.reason, is_unknown=isinstance(result, UnknownOutcome)))
+
+
+def _reply_if_complete(
+    member: Member, query: Follow | RangeRequest, reply: _ReplyCallback, now_ns: int, response: Reply
+) -> None:
+    """Withhold a response from an evicted or paused copy: it has no mark. The client retries."""
+    store, keys = member.store, (query.first, query.end)
+    has_deletions = any(change.item is None for change in response.changes)
+    if (
+        isinstance(query, Follow)
+        and has_deletions
+        and has_eviction(store.changes_after(query.after) or (), *keys)
+    ):
+        response = Reply(
+            response.id, Outcome(store.revision + 1, is_done=False, error="the copy was evicted")
+        )
+    elif error := incomplete_copy_error(member, *keys, now_ns=now_ns):
+        response = Reply(response.id, None, error)
+    reply(response)
 
 
 def _reply_with_marks(member: Member, follow: Follow, reply: _ReplyCallback, response: Reply) -> None:

@@ -23,6 +23,7 @@ from gateway.cluster.api import (
     ClusterSource,
     KeysView,
     KeyView,
+    check_write,
     without_old_copy,
 )
 from gateway.cluster.files.contents import Contents, NewContent
@@ -165,6 +166,7 @@ class ClusterFiles:
             if not future.done():
                 future.set_exception(ApiError(code, reason))
 
+        check_write(self._source, request)
         without_old_copy(self._source, partial(self._source.execute, request), done=done, refused=on_rejected)
         return await future
 

@@ -9,10 +9,13 @@ from __future__ import annotations
 import os
 from typing import Final
 
+from gateway.cluster.incomplete_copies import evicted_in
+from gateway.cluster.keyvalue.paused_rules import PausedKeys
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.programs_store import programs_store
 from gateway.cluster.wire.caching import (
     COMPARED_KEYS_MAX,
+    KEYS_END,
     PIECE_BYTES_MAX,
     CurrentValue,
     Fingerprint,
@@ -83,6 +86,7 @@ class Subscription:
             self._add(fingerprint, store, has_room=has_room)
         compared_to = self._find_missing(request, store)
         values, large = self._take_unsent(store, min(request.bytes_max, PIECE_BYTES_MAX))
+        evicted = tuple((f"{prefix.decode()}*", True) for prefix in evicted_in(store, b"\x01", KEYS_END))
         return Synced(
             self._position,
             store.revision,
@@ -92,6 +96,7 @@ class Subscription:
             not self._unsent,
             waited_ns,
             programs_store(store),
+            PausedKeys(store.get).rules().sites | ({"": evicted} if evicted else {}),
         )
 
     def _add(self, cached: Fingerprint, store: Store, *, has_room: bool) -> None:

@@ -11,6 +11,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.cluster.cache.file import CachedValue, CacheFile, PendingChange, SyncedRevision
 from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.cache.sieve import Sieve
+from gateway.cluster.keyvalue.paused_rules import PausedRules
 from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock
@@ -43,6 +44,7 @@ class Copies:
         self.revision = 0  # the store's revision at `confirmed_ns`
         self.confirmed_ns = 0
         self.programs: ProgramsStore | None = None  # as a member last reported it
+        self.paused: PausedRules | None = None  # likewise, but not persisted
         self.read_ns: Final[dict[bytes, int]] = {}
         self.loaded: tuple[bytes, ...] = ()  # prefixes whose keys are all cached or in `outdated`
         self.outdated: Final[dict[bytes, None]] = {}  # keys whose new values have yet to be downloaded
@@ -94,6 +96,10 @@ class Copies:
         """Return whether a key is known not to exist, because a completely loaded prefix lacks it."""
         is_covered = self.is_pinned(key) and key.startswith(self.loaded)
         return is_covered and self.sieve.get(key) is None and key not in self.outdated
+
+    def may_be_stale(self, first: bytes, end: bytes = b"") -> bool | None:
+        """Return whether the site's copy of some keys is paused or evicted, or None if that is unknown."""
+        return None if self.paused is None else bool(self.paused.covering(first, end))
 
     def current_ns(self, key: bytes) -> int:
         """Return the monotonic time at which a key's cached value was last known to be current."""

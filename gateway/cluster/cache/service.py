@@ -382,12 +382,14 @@ class CacheService(Service[CacheSection]):
 
     async def _get(self, request: ClusterRequest) -> KeyView:
         result = await self._store.get(request.key.encode())
-        return _view(result.copy, result.age_s, is_exact=request.is_exact)
+        return _view(self._store, result.copy, result.age_s, is_exact=request.is_exact)
 
     async def _list(self, request: ClusterRequest) -> KeysView:
-        listing = await self._store.find(request.key.encode())
-        keys = tuple([_view(copy, listing.age_s) for copy in listing.copies])
-        return KeysView(revision=listing.revision, keys=keys, is_all=listing.is_all)
+        prefix = request.key.encode()
+        listing = await self._store.find(prefix)
+        keys = tuple([_view(self._store, copy, listing.age_s) for copy in listing.copies])
+        is_paused = self._store.copies.may_be_stale(prefix_start(prefix), end_of(prefix))
+        return KeysView(revision=listing.revision, keys=keys, is_all=listing.is_all, may_be_stale=is_paused)
 
     async def _change(self, request: ClusterRequest) -> Applied:
         value = request.value.encode() if request.action == "put" else None
@@ -413,13 +415,14 @@ def _counter(name: str, text: str, count: int) -> MetricFamily:
     return MetricFamily(name=name, help=text, kind="counter", samples=(MetricSample(count),))
 
 
-def _view(copy: CachedValue, age_s: float, *, is_exact: bool = False) -> KeyView:
+def _view(store: CachedStore, copy: CachedValue, age_s: float, *, is_exact: bool = False) -> KeyView:
     value = None if copy.value is None else decode_text(copy.value, is_exact=is_exact)
     return KeyView(
         key=copy.key.decode(errors="backslashreplace"),
         value=value,
         revision=copy.revision,
         age_s=round(age_s, 1),
+        may_be_stale=store.copies.may_be_stale(copy.key),
     )
 
 

@@ -10,6 +10,7 @@ from typing import Final
 from gateway.cluster.cache.copies import Copies
 from gateway.cluster.cache.file import CachedValue
 from gateway.cluster.cache.remote import RemoteStore
+from gateway.cluster.keyvalue.paused_rules import PausedRules
 from gateway.cluster.wire.caching import (
     COMPARED_KEYS_MAX,
     KEYS_END,
@@ -120,6 +121,8 @@ class Subscriber:
         self._has_backlog = not response.is_complete
         must_save = bool(values or response.large) or response.programs != copies.programs
         copies.programs = response.programs
+        if response.paused or response.is_complete:  # a mark ends only after the resumed changes have arrived
+            copies.paused = None if response.paused is None else PausedRules(response.paused)
         if response.is_complete and self._compared_to == KEYS_END:
             must_save |= not self.has_compared
             for key in self._reported:

@@ -163,6 +163,8 @@ def show_notice(result: KeyView | KeysView | Applied) -> None:
 def _get(key: str, state: Path | None) -> KeyView:
     view = _read(key, state)
     if view.value is None and view.may_be_stale:
+        if not view.member:  # the read through the cache has asked the site to resume the copy
+            raise GatewayError(f"{key} is not in this site's paused copy: try again later")
         try:
             request_sites("POST", "/fetch", state, [key.encode()])
         except GatewayError as error:

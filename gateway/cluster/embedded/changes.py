@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec import UNSET
+
 from gateway.cluster.api import ChangesView, ChangeView, WatchRequest
-from gateway.cluster.embedded.reads import missing_copy_error
+from gateway.cluster.incomplete_copies import incomplete_copy_error, missing_copy_error
 from gateway.cluster.keyvalue.queries import history_marks
 from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.server.member import Member
@@ -44,7 +46,8 @@ def follow(
             refused(410, reason)
         elif changes or not course.next_request().begun:
             marks = history_marks(member.store, after, course.after)
-            done(ChangesView(revision=course.after, changes=changes, marks=marks))
+            notice = incomplete_copy_error(member, first, end, now_ns=now_ns) or UNSET
+            done(ChangesView(revision=course.after, changes=changes, marks=marks, notice=notice))
         else:  # a single revision is too large for one response
             request_changes()
 

@@ -20,8 +20,9 @@ from gateway.cluster.clients import submit_write
 from gateway.cluster.consensus import quorum
 from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.cluster.embedded.changes import follow
-from gateway.cluster.embedded.reads import RETRY_S, missing_copy_error, read
+from gateway.cluster.embedded.reads import RETRY_S, read
 from gateway.cluster.embedded.settings import GROUP
+from gateway.cluster.incomplete_copies import missing_copy_error
 from gateway.cluster.keyvalue.paused_rules import PausedKeys
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
 from gateway.cluster.keyvalue.write_requests import is_for_agent
@@ -240,24 +241,23 @@ class ClusterRequests:
                 self._service.wake()
                 return
             items, is_all = look_up(member.store, lookup)
-            paused = PausedKeys(member.store.get)
+            paused = PausedKeys(member.store.get).rules()
             keys = tuple(
                 KeyView(
                     key=item.key.decode(errors="backslashreplace"),
                     value=decode_text(item.value, is_exact=request.is_exact),
                     revision=item.revision,
                     member=member.node,
-                    may_be_stale=bool(paused.pausing_sites(item.key)),
+                    may_be_stale=bool(paused.covering(item.key)),
                 )
                 for item in items
             )
+            is_paused = bool(paused.covering(lookup.first, lookup.end))
             if is_single_key:
-                is_paused = bool(paused.pausing_sites(key))
                 done(
                     keys[0] if keys else KeyView(key=request.key, member=member.node, may_be_stale=is_paused)
                 )
             else:
-                is_paused = paused.overlaps(lookup.first, lookup.end)
                 done(
                     KeysView(revision=member.store.revision, keys=keys, is_all=is_all, may_be_stale=is_paused)
                 )

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from gateway.cluster.keyvalue.guards import guard_of_prefix
-from gateway.cluster.wire.changes import Item, end_of
+from gateway.cluster.wire.changes import Change, Item, end_of
 
 COPIES: Final = b"\x00sites/copies/given up"  # the agent's record of which copies are evicted
 WANTED: Final = b"\x00sites/copies/wanted/"  # followed by a prefix: a client needs these keys at this site
@@ -35,3 +35,11 @@ def evicted_prefixes(
         if is_touched and item.value.startswith(EVICTED) and max(first, end) >= b"\x01":
             evicted[prefix] = item.value.decode()
     return evicted
+
+
+def has_eviction(changes: Iterable[Change], first: bytes, end: bytes) -> bool:
+    """Return whether some changes evict a key of a range, which a watch must not report as a deletion."""
+    guards = [
+        (change.key, change.item) for change in changes if change.item and change.key.startswith(PREFIXES)
+    ]
+    return bool(evicted_prefixes(guards, first, end))

@@ -7,10 +7,18 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.wire.changes import Item, end_of
 
 PAUSED: Final = b"\x00sites/paused"
+READS: Final = b"\x00sites/reads/"  # followed by the name under which a member publishes its `Counts`
+
+
+class Counts(msgspec.Struct, frozen=True, array_like=True):
+    """One member's read and write counts since its process started. A read resumes a paused copy."""
+
+    run: str
+    bytes: dict[str, int]  # bytes read, by rule; a missing key counts as one byte
+    writes: dict[str, int] = {}  # includes rejected writes
 
 
 class PausedRules(msgspec.Struct, frozen=True):
@@ -18,6 +26,19 @@ class PausedRules(msgspec.Struct, frozen=True):
 
     sites: dict[str, tuple[tuple[str, bool], ...]] = {}
     version: int = 1
+
+    def covering(self, first: bytes, end: bytes = b"") -> list[tuple[str, str]]:
+        """Return the site and match of each paused rule for the keys from `first` up to `end`, or `first`."""
+        first, end, paused = max(first, b"\x01"), end or first + b"\x00", []
+        for site, rules in self.sites.items() if first < end else ():
+            for match, is_paused in rules:
+                start = match.removesuffix("*").encode()
+                stop = (end_of(start) if start else end) if match.endswith("*") else start + b"\x00"
+                if is_paused and start < end and first < stop:
+                    paused.append((site, match))
+                if start <= first and end <= stop:
+                    break  # no key of the range reaches a later rule
+        return paused
 
 
 class PausedKeys:
@@ -27,7 +48,6 @@ class PausedKeys:
         self._get: Final = get
         self._data = b""
         self._rules = PausedRules()
-        self._finders: dict[str, RuleFinder] = {}
 
     def rules(self) -> PausedRules:
         """Return the stored state."""
@@ -35,28 +55,5 @@ class PausedKeys:
         data = b"" if item is None else item.value
         if data != self._data:
             self._rules = msgspec.msgpack.decode(data, type=PausedRules) if data else PausedRules()
-            self._finders = {
-                site: RuleFinder([match for match, _ in rules]) for site, rules in self._rules.sites.items()
-            }
             self._data = data
         return self._rules
-
-    def pausing_sites(self, key: bytes) -> list[str]:
-        """Return the sites that may be holding back a change to a key."""
-        return [
-            site
-            for site, rules in self.rules().sites.items()
-            if (index := self._finders[site].find(key)) is not None and rules[index][1]
-        ]
-
-    def overlaps(self, first: bytes, end: bytes) -> bool:
-        """Return whether a paused rule's pattern matches any key from `first` up to `end`."""
-        for rules in self.rules().sites.values():
-            for match, is_paused in rules:
-                prefix = match.removesuffix("*").encode()
-                covers_first = match.endswith("*") and first.startswith(prefix)
-                if is_paused and (covers_first or first <= prefix < end):
-                    return True
-                if covers_first and end <= (end_of(prefix) if prefix else end):
-                    break  # no key of the range reaches a later rule
-        return False

@@ -5,12 +5,14 @@ Users choose their names, so they are recognised by their value: see docs/refere
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.keyvalue.reserved_keys import MOVE_GUARD, STORAGE_MOVE
 from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.wire.caching import ProgramsStore
 from gateway.cluster.wire.commands import Check, Operation, Put, Transaction
 from gateway.core.encoding.decoding import DECODE_ERRORS
 
@@ -30,6 +32,13 @@ def is_shadow_state(value: bytes) -> bool:
         return b'"everything"' in value and _decode(value).everything
     except DECODE_ERRORS:
         return False
+
+
+def unseen_write_error(programs: ProgramsStore | None, values: Iterable[bytes]) -> str:
+    """Return an error if programs would not see these values, and no move has locked their keys, or ""."""
+    if programs is None or programs.has_moved or all(map(is_shadow_state, values)):
+        return ""
+    return f"nothing was written: programs use {programs.engine}, not this store: use a storage client"
 
 
 def past_move_guard(operation: Operation, store: Store) -> Operation:

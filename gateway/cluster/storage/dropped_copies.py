@@ -7,7 +7,14 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
-from gateway.cluster.keyvalue.evicted_copies import COPIES, PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
+from gateway.cluster.keyvalue.evicted_copies import (
+    COPIES,
+    PREFIXES,
+    PREFIXES_END,
+    WANTED,
+    evicted_prefixes,
+    has_eviction,
+)
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer, Update
 from gateway.cluster.storage.paused_copies import PausedCopies
@@ -28,9 +35,9 @@ class DroppedCopies:
 
     @property
     def fetched_at(self) -> int:
-        """The revision at which the set of copies last changed."""
+        """The revision at which the set of copies last changed, or a paused one was last fetched."""
         item = self._copy.get(COPIES)
-        return 0 if item is None else item.changed
+        return max(min(self.paused.fetched_at, self._copy.revision), 0 if item is None else item.changed)
 
     async def ensure_range(self, first: bytes, end: bytes = b"") -> None:
         """Wait until the keys from `first` up to `end` are available locally.
@@ -42,6 +49,13 @@ class DroppedCopies:
         self.on_use(first, end)
         if self._missing(first, end):
             await self._fetch(lambda: self._missing(first, end))
+
+    async def ensure_current(self, first: bytes, end: bytes) -> NoAnswer | None:
+        """Wait as `ensure_range` does, and also update a paused copy. Return the error if only that fails."""
+        await self.ensure_range(first, end)
+        error = await self.paused.fetch_range(first, end)
+        await self.ensure_range(first, end)  # the copy may have been evicted in the meantime
+        return error
 
     async def ensure_keys(self, keys: Collection[bytes]) -> None:
         """Wait until all of `keys` are available locally, as `ensure_range` does."""
@@ -66,15 +80,9 @@ class DroppedCopies:
 
         Raise `Compacted` if a dropped copy would look like a deletion.
         """
-        for first, end in ranges:
-            self.on_use(first, end)
         if any(change.item is None for change in update.changes):
-            guards = [
-                (change.key, change.item)
-                for change in self._copy.changes_at(update.revision) or ()
-                if change.item is not None and change.key.startswith(PREFIXES)
-            ]
-            if any(evicted_prefixes(guards, first, end) for first, end in ranges):
+            changes = self._copy.changes_at(update.revision) or ()
+            if any(has_eviction(changes, first, end) for first, end in ranges):
                 raise Compacted(update.revision, update.revision + 1)
 
     def _missing(self, first: bytes, end: bytes = b"") -> dict[bytes, str]:

@@ -63,6 +63,8 @@ class Synced(msgspec.Struct, frozen=True, array_like=True):
     is_complete: bool = False  # no other subscribed key differs
     waited_ns: int = 0  # the store was read at least this long after the request was sent
     programs: ProgramsStore | None = None
+    # `PausedRules.sites`, with the evicted copies under an empty name; None from 0.6.0
+    paused: dict[str, tuple[tuple[str, bool], ...]] | None = None
 
 
 class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=81):

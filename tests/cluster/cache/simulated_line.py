@@ -28,6 +28,8 @@ SEGMENT_BYTES = 2800
 class SimulatedMember:
     """A member without consensus. `on_reply` is called before each response."""
 
+    node = 1
+
     def __init__(self, store=None):
         self.on_reply = lambda: None
         self.wires = []

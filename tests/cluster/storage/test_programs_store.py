@@ -142,8 +142,12 @@ def test_objects_are_listed_and_fetched_and_a_switch_without_a_move_is_reported(
         await_warning(gateways[2], "`storage.engine: embedded`, and member 1 has `etcd`")
         await_warning(gateways[1], "their earlier keys were not moved")
         await_warning(cache, "use etcd, so this cache does not get what they write")
-        for command in (("get", "films/note"), ("get", "films/*"), ("put", "films/note", "new")):
+        for command in (("get", "films/note"), ("get", "films/*")):
             assert "note: programs use etcd, not this store" in members.cluster(1, *command)
+        for gateway in (gateways[1], cache):
+            for value in (["new"], ["--file", __file__]):
+                done = say("cluster", "put", "films/note", *value, "--state", str(gateway.state))
+                assert (done.returncode, "nothing was written: programs use etcd" in done.stderr) == (1, True)
         assert "the backup omits the keys and applications of programs" in site.back_up(1)
         site.await_status(1, "programs keep their keys in etcd, failures tolerated: 0")
         etcd.kill(0)

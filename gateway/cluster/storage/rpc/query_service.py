@@ -11,6 +11,7 @@ from gateway.cluster.storage.entry_messages import build_entry, range_bounds
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.cluster.storage.paused_copies import mark_page
 from gateway.cluster.storage.rpc.calls import Call
 from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.storage.search.queries import Query
@@ -30,9 +31,9 @@ class QueryService:
     async def Query(self, request: messages.QueryRequest, call: Call) -> messages.QueryResponse:  # noqa: N802
         """Return one page of the entries that match a label query."""
         query = Query(request)
-        min_revision = request.min_revision
+        min_revision, error = request.min_revision, None
         if self._dropped_copies is not None:
-            await self._dropped_copies.ensure_range(*range_bounds(request.range, "range"))
+            error = await self._dropped_copies.ensure_current(*range_bounds(request.range, "range"))
             min_revision = max(min_revision, self._dropped_copies.fetched_at)
         left_s = call.time_remaining_s()
         try:
@@ -60,8 +61,5 @@ class QueryService:
             next_page_token=page.next_page_token,
             revision=page.revision,
         )
-        copies = self._dropped_copies
-        if copies is not None and copies.paused.overlaps(*range_bounds(request.range, "range")):
-            response.may_be_stale = True
-            copies.paused.mark(response.entries)
+        mark_page(response, error)
         return response

@@ -48,6 +48,7 @@ from gateway.cluster.storage.limits import (
     READS_MAX,
     WRITES_MAX,
 )
+from gateway.cluster.storage.paused_copies import mark_page
 from gateway.cluster.storage.resuming import check_resume, may_be_replaced
 from gateway.cluster.storage.rpc.calls import Call, ProvisionalRejectionError, as_failure
 from gateway.cluster.storage.search.page_tokens import next_key, token_for
@@ -156,8 +157,9 @@ class StorageService:
         start = next_key(request.page_token, first, end) if request.page_token else first
         limit = page_size_of(request.page_size)
         await self._prepare(request.freshness)
-        if self._dropped_copies is not None:
-            await self._dropped_copies.ensure_range(start, end)
+        error = (
+            None if self._dropped_copies is None else await self._dropped_copies.ensure_current(start, end)
+        )
         response = messages.ListResponse(revision=copy.revision)
         size = 0
         async for name, key, item in self._visible_items(start, end, may_read):
@@ -170,9 +172,7 @@ class StorageService:
             entry = response.entries.add()
             fill(entry, name, item, details, keys_only=request.keys_only)
             size += entry.ByteSize()
-        if self._dropped_copies is not None and self._dropped_copies.paused.overlaps(start, end):
-            response.may_be_stale = True
-            self._dropped_copies.paused.mark(response.entries)
+        mark_page(response, error)
         return response
 
     async def _visible_items(
@@ -215,9 +215,7 @@ class StorageService:
         is_resumed = request.HasField("from_revision")
         if not copy.is_loaded or not is_resumed or may_be_replaced(copy, request.from_revision):
             await copy.catch_up()
-        if self._dropped_copies is not None:
-            for key_range in ranges:
-                await self._dropped_copies.ensure_range(*key_range)
+        await self._require_current(ranges)
         from_revision = copy.revision + 1
         if is_resumed:
             from_revision = request.from_revision
@@ -233,7 +231,7 @@ class StorageService:
             return any(start <= key < stop for start, stop in ranges) and may_read(name)
 
         now_s = asyncio.get_running_loop().time
-        sent_s = now_s()
+        sent_s = checked_s = now_s()
         try:
             async for update in copy.subscribe(first, end, from_revision=from_revision):
                 if is_resumed and copy.replaced_upto:
@@ -247,6 +245,9 @@ class StorageService:
                     raise Failure(REASON_UNAVAILABLE, text)
                 if self._dropped_copies is not None:
                     self._dropped_copies.check_update(update, ranges)
+                if now_s() - checked_s >= HEARTBEAT_S:
+                    await self._require_current(ranges)
+                    checked_s = now_s()
                 for response in self._watch_responses(update, is_visible, request.keys_only):
                     yield response
                     sent_s = now_s()
@@ -256,6 +257,12 @@ class StorageService:
                     sent_s = now_s()
         except Compacted as error:
             raise _compacted_failure(error.oldest) from None
+
+    async def _require_current(self, ranges: Iterable[tuple[bytes, bytes]]) -> None:
+        """Fetch what a watch would miss in a paused copy, or raise: its silence cannot be marked."""
+        for key_range in ranges:
+            if self._dropped_copies and (error := await self._dropped_copies.ensure_current(*key_range)):
+                raise error
 
     def _watch_responses(
         self,

@@ -16,7 +16,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedRules
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.storage.paused_copies import FETCH_TIMEOUT_S, PausedCopies
+from gateway.cluster.storage.paused_copies import FETCH_KEYS, FETCH_TIMEOUT_S, KeyRange, PausedCopies
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.policies import Policies
@@ -58,6 +58,15 @@ class SendPausedKeys(SiteRequest, frozen=True, array_like=True):
     keys: tuple[bytes, ...]
 
 
+class SendPausedRange(SiteRequest, frozen=True, array_like=True):
+    """A request to send a rule's changes in a range before the response."""
+
+    answer: ClassVar = PauseResponse
+    match: str
+    first: bytes
+    end: bytes
+
+
 class PauseNotices:
     """The agent `Part` that keeps the stored `PausedRules` of each site current."""
 
@@ -83,7 +92,11 @@ class PauseNotices:
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
         """The handlers for requests from other sites."""
-        return {CopiesPaused: self._handle_notice, SendPausedKeys: self._send_keys}
+        return {
+            CopiesPaused: self._handle_notice,
+            SendPausedKeys: self._send_keys,
+            SendPausedRange: self._send_range,
+        }
 
     @property
     def operator_handlers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentResponse]]]:
@@ -166,6 +179,16 @@ class PauseNotices:
                     self._policies.record_read(site, self._rules[index].match, 1)
         return PauseResponse()
 
+    async def _send_range(self, site: str, request: SendPausedRange) -> PauseResponse:
+        response = await self._send_keys(site, SendPausedKeys(()))  # the stream catches up with the store
+        keys = [
+            key for key, _ in self._stream.lacking(site, request.match) if request.first <= key < request.end
+        ]
+        while keys and not response.error:
+            response = await self._send_keys(site, SendPausedKeys(tuple(keys[:FETCH_KEYS])))
+            del keys[:FETCH_KEYS]
+        return response
+
     # The site with the paused copy
 
     async def _handle_notice(self, site: str, notice: CopiesPaused) -> PauseResponse:
@@ -199,23 +222,26 @@ class PauseNotices:
 
     async def _fetch(self, _method: str, body: bytes, _user: str) -> AgentResponse:
         try:
-            keys = msgspec.json.decode(body, type=list[bytes])
+            keys = msgspec.json.decode(body, type=list[bytes] | KeyRange)
         except DECODE_ERRORS as error:
             return AgentResponse(code=400, fault=f"expected a list of keys in Base64: {error}")
-        keys_by_site: dict[str, list[bytes]] = {}
-        for key in keys:
-            for site in self._paused.pausing_sites(key):
-                keys_by_site.setdefault(site, []).append(key)
-        errors = await asyncio.gather(*[self._fetch_from(*pair) for pair in keys_by_site.items()])
+        rules, requests = self._paused.rules(), list[tuple[str, SiteRequest]]()
+        if isinstance(keys, KeyRange):
+            span = keys.first, keys.end
+            requests += [(site, SendPausedRange(match, *span)) for site, match in rules.covering(*span)]
+        else:
+            for site in rules.sites:
+                if paused := tuple(key for key in keys if site in dict(rules.covering(key))):
+                    requests.append((site, SendPausedKeys(paused)))
+        errors = await asyncio.gather(*[self._fetch_from(*pair) for pair in requests])
         return (
             AgentResponse(code=503, fault="; ".join(filter(None, errors))) if any(errors) else AgentResponse()
         )
 
-    async def _fetch_from(self, site: str, keys: Sequence[bytes]) -> str:
+    async def _fetch_from(self, site: str, request: SiteRequest) -> str:
         """Request keys from a site. Return the error, or an empty string."""
         if not self._lines.is_reachable(site):
             return f"{site} is unreachable"
-        request = SendPausedKeys(tuple(keys))
         try:
             response: PauseResponse = await self._lines.request(site, request, within_s=FETCH_TIMEOUT_S)
         except GatewayError as error:

@@ -25,6 +25,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engines.choice import OpenEngine
 from gateway.cluster.storage.objects.object_storage import ObjectStorage
+from gateway.cluster.storage.paused_copies import KeyRange
 from gateway.cluster.storage.rpc.error_replies import error_reply
 from gateway.cluster.storage.sites.agent import Agent
 from gateway.cluster.storage.sites.agent_store import AgentStore
@@ -187,7 +188,7 @@ class SitesService:
             return await self._reply(request)
         return await send_to_agent(self._engine, self._copy, request)
 
-    async def _fetch_paused(self, keys: Sequence[bytes]) -> None:
+    async def _fetch_paused(self, keys: Sequence[bytes] | KeyRange) -> None:
         """Have the site agent fetch keys that are missing from a paused copy. Raises `GatewayError`."""
         response = await self._request_agent(
             OperatorRequest(FETCH_PATH, "POST", msgspec.json.encode(keys), "")

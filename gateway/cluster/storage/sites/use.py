@@ -12,29 +12,18 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.keyvalue.paused_rules import READS, Counts
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Engine
-from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-READS: Final = SITES + b"reads/"  # followed by the member's name
 PUBLISH_INTERVAL_S: Final = 10.0
 _encode: Final = msgspec.msgpack.Encoder().encode
-
-
-class Counts(msgspec.Struct, frozen=True, array_like=True):
-    """One member's read and write counts since its process started."""
-
-    run: str
-    bytes: dict[str, int]  # bytes read, by rule; a missing key counts as one byte
-    writes: dict[str, int] = {}  # includes rejected writes
-
-
 _counts: Final = msgspec.msgpack.Decoder(Counts).decode
 
 

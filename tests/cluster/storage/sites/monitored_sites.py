@@ -51,7 +51,7 @@ class MonitoredPlant(LinkedSites):
     sites.
     """
 
-    def __init__(self, rules, names=TWO, line=None):
+    def __init__(self, rules, names=TWO, line=None, lines=None):
         """Create the sites. `rules` is one list for all sites, or a dict of lists by site."""
         self.disks = defaultdict(Disk)
         self.traffic = []
@@ -59,7 +59,12 @@ class MonitoredPlant(LinkedSites):
 
         def make(site):
             others = {
-                name: {"lines": {"line": {"addresses": ["127.0.0.1:1"], **(line or {})}}}
+                name: {
+                    "lines": {
+                        link: {"addresses": ["127.0.0.1:1"], **settings}
+                        for link, settings in (lines or {"line": line or {}}).items()
+                    }
+                }
                 for name in site.others
             }
             site_rules = rules[site.local_site] if isinstance(rules, dict) else rules

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Self
+from urllib.parse import quote
 
+from gateway.cluster.api import KEYS
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.sites.lines import site_name
 from gateway.features.demo.ports import free_port
+from gateway.terminal.control_client import call
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.support.certificates import Authority
@@ -50,11 +54,8 @@ class RealSite:
     def has(self, key: bytes) -> bool:
         """Return whether the site's own store has a key. `cluster get` would fetch it for a paused copy."""
 
-        async def has() -> bool:
-            async with self.members.client() as client:
-                return await client.get(key) is not None
-
-        return asyncio.run(has())
+        view = call("GET", f"{KEYS}{quote(key, safe='')}", self.members.gateways[1].state, {})
+        return json.loads(view)["value"] is not None
 
     def start(self) -> None:
         self.members.start_all(self._run_command if self._before else None)

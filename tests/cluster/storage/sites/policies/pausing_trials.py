@@ -60,7 +60,7 @@ def trial(policies, *, days=14, weekdays=5):
                     key, reads = chance.choice(KEYS), reads + 1
                     item = south.copy.get(key)
                     if item is None or item.value != north.copy.get(key).value:
-                        assert PausedCopies(south.copy).pausing_sites(key), "a stale read has no mark"
+                        assert PausedCopies(south.copy).rules().covering(key), "a stale read has no mark"
                         stale_days.append(day)
                     await south.request("north", UseHere({"a/*": VALUE_BYTES}, {}, {}))
                 skipped_s += STEP_S - RUN_S

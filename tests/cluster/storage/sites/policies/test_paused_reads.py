@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
+from itertools import product
 from types import SimpleNamespace
 
 import msgspec
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from gateway.cluster.keyvalue.paused_rules import PAUSED
+from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedKeys, PausedRules
+from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure
@@ -19,8 +24,11 @@ from gateway.cluster.storage.sites.changes.messages import Changed
 from gateway.cluster.storage.sites.pause_notices import FETCH_PATH
 from gateway.cluster.storage.sites.policies import UseHere
 from gateway.cluster.storage.sites.ports import SiteUnreachableError
+from gateway.cluster.wire.changes import end_of, prefix_start
 from gateway.cluster.wire.commands import Delete
+from gateway.cluster.wire.frames import ClientRequest, RangeRequest
 from gateway.core.errors import GatewayError
+from tests.cluster.cache.simulated_line import SimulatedMember
 from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
 from tests.cluster.storage.sites.plant import user_keys
 from tests.support.declared_limits import reaches
@@ -32,9 +40,9 @@ CALL = SimpleNamespace(application=SimpleNamespace(may_read=lambda _key: True))
 class ReadPlant(MonitoredPlant):
     """Two sites with a reader at south."""
 
-    def __init__(self, line=None, **rule):
+    def __init__(self, line=None, lines=None, **rule):
         self.rules = [{"match": "a/live/*", "at": TWO}, {**PAUSING, **rule}]
-        super().__init__(self.rules, line=line)
+        super().__init__(self.rules, line=line, lines=lines)
 
     def service(self):
         async def fetch(keys):
@@ -50,7 +58,100 @@ class ReadPlant(MonitoredPlant):
         return (await self.service().Read(messages.ReadRequest(key=key), CALL)).entry
 
     async def is_marked(self, prefix="a/"):
-        return (await self.service().List(messages.ListRequest(range={"prefix": prefix}), CALL)).may_be_stale
+        return bool(PausedKeys(self["south"].copy.get).rules().covering(*range_of(prefix)))
+
+    async def list(self, prefix):
+        page = await self.service().List(messages.ListRequest(range={"prefix": prefix}), CALL)
+        return {entry.address.key: (entry.value, entry.may_be_stale) for entry in page.entries}
+
+    def watch(self, prefix):
+        return self.service().Watch(messages.WatchRequest(ranges=[{"prefix": prefix}]), CALL)
+
+
+async def take(stream, count):
+    return [await anext(stream) for _ in range(count)]
+
+
+def range_of(prefix):
+    return prefix_start(prefix.encode()), end_of(prefix.encode())
+
+
+@given(
+    st.dictionaries(st.from_regex(r"[ab]{1,2}|[ab]{0,2}\*", fullmatch=True), st.booleans(), max_size=4),
+    st.text("ab", max_size=3),
+)
+def test_the_paused_rules_of_a_key_are_exact_and_those_of_a_range_complete(rules, prefix):
+    paused, finder = PausedRules({"north": tuple(rules.items())}), RuleFinder(list(rules))
+    for key in ("".join(letters) for size in range(1, 5) for letters in product("ab", repeat=size)):
+        match = None if (index := finder.find(key.encode())) is None else list(rules)[index]
+        expected = [("north", match)] if rules.get(match) else []
+        assert paused.covering(key.encode()) == expected
+        if key.startswith(prefix):
+            assert set(expected) <= set(paused.covering(*range_of(prefix)))
+    assert not paused.covering(PAUSED)
+
+
+def test_a_list_is_current_marked_or_an_error():
+    plant = ReadPlant()
+
+    async def story():
+        await plant.write("north", b"a/live/1")
+        for number in range(250):
+            await plant.write("north", b"a/x/%03d" % number)
+        await plant.write("north", b"a/y")
+        await asyncio.sleep(5)
+        plant.cut(*TWO)
+        assert await plant.list("a/live/") == {"a/live/1": (b"1", False)}
+        assert await plant.list("a/") == {"a/live/1": (b"1", True)}
+        with pytest.raises(
+            NoAnswer, match=r"copy of a/\* is paused, and cannot be fetched: north is unreach"
+        ):
+            await plant.list("a/x/")
+        plant.heal()
+        assert set((await plant.list("a/x/")).values()) == {(b"1", False)}
+        assert len(user_keys(plant["south"])) >= 251
+        assert await plant.list("a/none/") == {}
+
+    plant.play(story)
+
+
+def test_a_watch_gets_the_changes_that_a_policy_holds_back_or_fails():
+    plant = ReadPlant(policies=["cost"], lines={"fibre": {}, "line": {"price": 1}})
+
+    async def story():
+        async with aclosing(plant.watch("a/x/")) as watch:
+            await anext(watch)
+            for key in b"a/x/1", b"a/y":
+                await plant.write("north", key)
+            async with asyncio.timeout(5):
+                while not (changes := (await anext(watch)).changes):
+                    pass
+            assert [change.entry.address.key for change in changes] == ["a/x/1"]
+            assert list(user_keys(plant["south"])) == [b"a/x/1"], "the rest waits for the cheaper line"
+            plant.cut(*TWO)
+            with pytest.raises(NoAnswer, match="is paused"):
+                await take(watch, 3)
+        with pytest.raises(NoAnswer, match="is paused"):
+            await anext(plant.watch("a/x/"))
+
+    plant.play(story)
+
+
+def test_a_direct_read_fails_until_it_has_resumed_the_copy():
+    plant = ReadPlant()
+
+    async def story():
+        south, member, replies = plant["south"], SimulatedMember(plant["south"].engine.store), []
+        member.submit = lambda put, *_, **__: south.spawn(south.engine.change(put))
+        await plant.write("north", b"a/1")
+        async with asyncio.timeout(20):
+            while not replies or replies[-1].outcome is None:
+                member.handle(ClientRequest(1, RangeRequest(b"a/", b"a0", 10)), replies.append)
+                await asyncio.sleep(0.05)
+        assert "north has paused this site's copy of a/*" in replies[0].reason
+        assert [entry.key for entry in replies[-1].found] == [b"a/1"]
+
+    plant.play(story)
 
 
 def test_a_copy_is_marked_until_it_has_caught_up():
