@@ -61,7 +61,11 @@ def test_referenced_scripts_exist() -> None:
 
 def test_each_demo_of_the_table_has_a_test_that_runs_it() -> None:
     """They are in test_demo_cluster.py and test_pair_operation.py. test_first_minutes.py runs the others."""
-    assert demo_commands() == ["gateway cluster demo --algorithm raft", "gateway redundancy demo"]
+    assert demo_commands() == [
+        "gateway cluster demo --algorithm raft",
+        "gateway cluster demo --sites",
+        "gateway redundancy demo",
+    ]
 
 
 def test_table_links_to_the_page_of_every_protocol() -> None:

@@ -175,21 +175,22 @@ policies between sites:
   the lag is the age of the oldest unsent change, and busy keys arrive: {status: done, proof: [tests/cluster/storage/sites/policies/test_lag.py]}
   reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py]}
   auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py]}
-  watches, caches and direct clients learn that a copy is paused:
+  lists, watches, caches and direct clients never take a paused copy for current: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py, tests/cluster/cache/test_incomplete_copies.py]}
+  signed reads under pbft notice a paused or evicted copy:
     status: todo
     kind: defect
     risk: wrong
-    when: "Watches, caches and direct clients of the cluster are not told that a policy has paused their site's copy. They get old values without `may_be_stale`."
-    remedy: "Read through the storage platform, or do not use the policies `adaptive`, `predictive` and `analyst` for these keys."
+    when: "With `algorithm: pbft`, a direct client that signs its reads is not told that its site's copy is paused or evicted."
+    remedy: "Read through the storage platform."
+  a file that a cache has queued is rejected if programs use another store:
+    status: todo
+    kind: defect
+    why: "a member cannot tell a file from a large shadow, so it accepts one that was queued before the cache knew the engine, or that a direct client writes"
+  a budget pays for all bytes of its line: {status: done, proof: [tests/cluster/storage/sites/policies/test_lag_and_budget.py, tests/cluster/storage/sites/policies/test_lines.py]}
   a change that costs more than a whole budget is sent: {status: todo, kind: not-planned, why: "it waits, with a warning, for a larger budget or a free line"}
   an analyst advises the policies: {status: done, proof: [tests/cluster/storage/sites/policies/test_advice.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
   a site that never reads a key evicts its copy: {status: done, proof: [tests/cluster/storage/sites/changes/test_evicted_copies.py, tests/cluster/storage/sites/policies/test_real_policies.py]}
-  clients of the native cluster protocol wait for an evicted copy:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "For direct clients of the cluster, the keys of an evicted copy do not exist."
-    remedy: "List their site in `always_at`."
+  clients of the native cluster protocol wait for an evicted copy: {status: done, proof: [tests/cluster/cache/test_incomplete_copies.py]}
   an RPO that no line can meet is an error when the configuration is loaded: {status: done, proof: [tests/cluster/storage/sites/test_sites_config.py]}
 
 what sites agree on:

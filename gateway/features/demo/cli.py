@@ -45,13 +45,20 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     help="Consensus algorithm. Default: raft. With pbft, there are four gateways.",
 )
 @click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
-def cluster_demo_command(seconds: str | None, algorithm: str | None, *, doubting: bool) -> None:
+@click.option("--sites", is_flag=True, help="Three sites show policies, a two-phase commit and a failover.")
+def cluster_demo_command(seconds: str | None, algorithm: str | None, *, doubting: bool, sites: bool) -> None:
     """Run a local cluster and kill its leader.
 
     Three gateways share a store on this machine, and a live view shows how they recover.
     """
     from gateway.features.demo.cluster import SCENARIOS, cluster_demo
 
+    if sites and (seconds or algorithm or doubting):
+        raise click.UsageError("found --sites with another option, expected it alone: it ends by itself")
+    if sites:
+        from gateway.features.demo.sites import sites_demo
+
+        raise SystemExit(sites_demo())
     if doubting and algorithm not in {None, "pbft"}:
         raise click.UsageError(f"found --doubting with --algorithm {algorithm}, expected it only with pbft")
     cast = SCENARIOS["pbft" if doubting else algorithm or "raft"]

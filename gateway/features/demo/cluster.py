@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import shutil
-import tempfile
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +18,6 @@ from rich.table import Table
 from rich.text import Text
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.host.children import python_command
 from gateway.aio.host.loop import run
 from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
@@ -31,13 +29,13 @@ from gateway.config.load import load
 from gateway.core.errors import GatewayError
 from gateway.core.formatting import duration
 from gateway.features.demo.child import Child
-from gateway.features.demo.ports import copy_replacing_busy_ports, demo_config
+from gateway.features.demo.local_gateways import LocalGateways, run_demo
+from gateway.features.demo.ports import copy_with_free_ports, demo_config
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.views.source import ClusterView
 from gateway.terminal.console import Console
 from gateway.terminal.control_client import call
 from gateway.terminal.table import glyphs_for
-from gateway.terminal.watch import interrupted_by_sigterm
 
 KEYS: Final = 500  # written round-robin
 WRITE_EVERY_S: Final = 0.02
@@ -94,45 +92,36 @@ def cluster_demo(
 
     Return the exit code: 1 if an acknowledged write is missing or the demo fails, otherwise 0.
     """
-    console = console or Console()
-    folder = Path(tempfile.mkdtemp(prefix="gateway-cluster-demo-"))
-    demo = _Demo(folder, console, cast)
-    failure = ""
-    try:
-        with interrupted_by_sigterm():
-            try:
+    screen = console or Console()
+    say = partial(screen.print, markup=False, highlight=False)
+
+    def play(gateways: LocalGateways) -> None:
+        demo = _Demo(gateways, screen, cast)
+        try:
+            with suppress(KeyboardInterrupt):
                 demo.start()
                 run(demo.run_scenario(for_s))
-            except KeyboardInterrupt:
-                pass
-            except (GatewayError, OSError) as error:
-                failure = str(error)
-            finally:
-                demo.stop()
-    except KeyboardInterrupt:
-        pass  # a second Ctrl-C while stopping: the guard processes stop the remaining children
-    console.print(demo.summary(), markup=False, highlight=False)
-    failure = failure or demo.failure
-    if failure:
-        console.print(f"  failed     {failure}; logs are kept in {folder}", markup=False, style="red")
-        return 1
-    shutil.rmtree(folder, ignore_errors=True)
-    return 0
+        finally:
+            say(demo.summary())
+        if demo.failure:
+            raise GatewayError(demo.failure)
+
+    return run_demo("cluster", play, say)
 
 
 class _Demo:
     """The demo's gateways, the writing client and the live view."""
 
-    def __init__(self, folder: Path, console: Console, cast: Scenario) -> None:
+    def __init__(self, gateways: LocalGateways, console: Console, cast: Scenario) -> None:
         self.failure = ""
         self._cast: Final = cast
-        self._folder: Final = folder
+        self._gateways: Final = gateways
         self._console: Final = console
         self._glyphs: Final = glyphs_for(console)
         self._members: dict[int, Member] = {}
         self._addresses: dict[int, MemberAddress] = {}
         self._name = self._algorithm = ""
-        self._started_s = time.monotonic()
+        self._started_s = gateways.started_s
         self._events: deque[Text] = deque(maxlen=EVENTS_MAX)
         self._written: dict[bytes, int] = {}  # the last acknowledged number of each key
         self._count = 0
@@ -144,12 +133,12 @@ class _Demo:
         self._kills = 0
         self._checks = 0
 
-    # Starting and stopping the gateways
+    # Starting the gateways
 
     def start(self) -> None:
         """Initialise the cluster and start its gateways."""
-        config = self._folder / "config"
-        copy_replacing_busy_ports(demo_config(self._cast.config), copy_to=config)
+        config = self._gateways.folder / "config"
+        copy_with_free_ports(demo_config(self._cast.config), copy_to=config)
         folders = sorted(path for path in config.iterdir() if path.is_dir())
         if self._cast is DOUBTING:
             lines = [
@@ -164,7 +153,7 @@ class _Demo:
                 file.write_text(file.read_text("utf-8").replace("\ncluster:\n", chosen), "utf-8")
             section = load(member_dir, kinds()).section(ClusterSection)
             assert section is not None  # the demo's configuration always has this section
-            member = Member(member_dir.name, member_dir, self._folder / member_dir.name)
+            member = Member(member_dir.name, member_dir, self._gateways.folder / member_dir.name)
             member.state.mkdir()
             self._members[section.member] = member
             self._addresses = {
@@ -176,20 +165,7 @@ class _Demo:
             self._launch(member)
 
     def _launch(self, member: Member) -> None:
-        command = python_command("-m", "gateway.cli.main", "run", str(member.config))
-        os.environ["STATE_DIRECTORY"] = str(member.state)  # as systemd would set it
-        member.child = Child(member.name, command, log=self._folder / f"{member.name}.log")
-
-    def stop(self) -> None:
-        """Stop all gateways."""
-        for child in self._request_stop():
-            child.stop()
-
-    def _request_stop(self) -> list[Child]:
-        children = [member.child for member in self._members.values() if member.child is not None]
-        for child in children:
-            child.request_stop()
-        return children
+        member.child = self._gateways.launch(member.name, "run", member.config, "--state", member.state)
 
     # The scenario
 
@@ -201,7 +177,7 @@ class _Demo:
                 await asyncio.gather(self._write(client), self._kill_leaders(client, for_s), self._poll(show))
                 show(self.render(), list(self._events))  # show the events since the last poll
             finally:
-                self._request_stop()  # ends any requests that are still waiting for a response
+                self._gateways.request_stop()  # ends any requests that are still waiting for a response
 
     async def _write(self, client: ClusterClient) -> None:
         async with client:

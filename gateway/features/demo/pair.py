@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -13,11 +11,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.children import python_command
 from gateway.cluster.embedded.initialise import initialise_member
 from gateway.core.errors import GatewayError
 from gateway.features.demo import broker
-from gateway.features.demo.child import START_TIMEOUT_S, Child
+from gateway.features.demo.child import START_TIMEOUT_S
+from gateway.features.demo.local_gateways import LocalGateways, run_demo
 from gateway.features.demo.mqtt_client import MqttClient
 from gateway.features.demo.pair_counter import CounterDevice
 from gateway.features.demo.ports import HOST, free_port
@@ -25,7 +23,6 @@ from gateway.features.redundancy.starter import create_pair
 from gateway.features.redundancy.views import PairView
 from gateway.terminal.control_client import ControlRequestError, NoGatewayError, call
 from gateway.terminal.text import echo
-from gateway.terminal.watch import interrupted_by_sigterm
 
 STEPS: Final = 8  # of the counter, in each calm phase
 BACKLOG_S: Final = 30.0  # after this time, a missing value counts as a gap
@@ -41,27 +38,20 @@ publish: [{{uplink: broker, match: "press/*", topic: "demo/{{gateway}}/{{device}
 
 def pair_demo() -> int:
     """Run the demo to its end. Return 1 if a value is missing or the demo fails, and otherwise 0."""
-    folder = Path(tempfile.mkdtemp(prefix="gateway-pair-demo-"))
-    try:
-        with interrupted_by_sigterm(), ExitStack() as stack:
-            _Demo(folder, stack).run()
-    except KeyboardInterrupt:
-        echo("demo interrupted")
-    except (GatewayError, OSError) as error:
-        echo(f"  failed      {error}; logs are kept in {folder}")
-        return 1
-    shutil.rmtree(folder, ignore_errors=True)
-    return 0
+
+    def play(gateways: LocalGateways) -> None:
+        with ExitStack() as stack:
+            _Demo(gateways, stack).run()
+
+    return run_demo("pair", play)
 
 
 class _Demo:
     """The device, the broker, the subscriber and the three members. `stack` stops them."""
 
-    def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self._folder: Final = folder
-        self._started_s: Final = time.monotonic()
+    def __init__(self, gateways: LocalGateways, stack: ExitStack) -> None:
+        folder, self._gateways, self._report = gateways.folder, gateways, gateways.report
         self._received: Final[Counter[int]] = Counter()
-        self._children: Final[dict[int, Child]] = {}
         self._device: Final = stack.enter_context(closing(CounterDevice()))
         server = broker.start(broker.choose(), directory=folder, port=free_port())
         stack.callback(server.child.stop)
@@ -78,7 +68,7 @@ class _Demo:
         for config in self._configs[:2]:
             with (config / "gateway.yaml").open("a", encoding="utf-8") as file:
                 file.write(_PLANT.format(host=HOST, device=self._device.port, broker=server.port))
-        stack.callback(self._stop)
+        stack.callback(gateways.close)
 
     def run(self) -> None:
         """Run the scenario and print its result. Raises `GatewayError`."""
@@ -88,7 +78,7 @@ class _Demo:
         self._report(f"gateway {active} is active, and gateway {standby} is the standby")
         device.is_counting = True
         self._count()
-        self._children.pop(active).kill()
+        self._gateways.children.pop(f"member {active}").kill()
         killed_s, killed_at = time.monotonic(), device.value
         self._report(f"gateway {active} killed with kill -9 at the value {killed_at}")
         self._require(
@@ -119,22 +109,16 @@ class _Demo:
             initialise_member(config, self._state(member), is_joining=False)
             self._launch(member)
         self._require("the first value", lambda: bool(self._received) and self._device.readers == 2)
-        self._require("the election", lambda: all(map(self._active, self._children)))
+        self._require("the election", lambda: all(map(self._active, (1, 2, 3))))
         return self._active(3) or 1
 
     def _state(self, member: int) -> Path:
-        return self._folder / f"state-{member}"
+        return self._gateways.folder / f"state-{member}"
 
     def _launch(self, member: int) -> None:
-        arguments = ("run", str(self._configs[member - 1]), "--state", str(self._state(member)))
-        command = python_command("-m", "gateway.cli.main", *arguments)
-        self._children[member] = Child(f"member {member}", command, log=self._folder / f"{member}.log")
-
-    def _stop(self) -> None:
-        for child in self._children.values():
-            child.request_stop()
-        for child in self._children.values():
-            child.stop()
+        self._gateways.launch(
+            f"member {member}", "run", self._configs[member - 1], "--state", self._state(member)
+        )
 
     def _active(self, member: int) -> int | None:
         """Return the active gateway according to a member, or None while that member is starting."""
@@ -158,16 +142,12 @@ class _Demo:
         while not condition():
             if (now_s := time.monotonic()) > deadline_s:
                 return False
-            for child in self._children.values():
-                child.require_running()
+            self._gateways.require_running()
             while time.monotonic() < now_s + _POLL_S:
                 self._device.serve()
                 for message in self._client.messages(wait_s=0.01):
                     self._received.update(_values_of(message.payload))
         return True
-
-    def _report(self, text: str) -> None:
-        echo(f" {time.monotonic() - self._started_s:4.0f} s  {text}")
 
 
 class _Report(msgspec.Struct):

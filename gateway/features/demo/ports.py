@@ -8,7 +8,6 @@ import random
 import re
 import shutil
 import socket
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -67,19 +66,10 @@ def prepare_config(config: Path, *, copy_to: Path) -> DemoSetup:
     return DemoSetup(copy_to, chosen, remark)
 
 
-def copy_replacing_busy_ports(config: Path, *, copy_to: Path) -> None:
-    """Copy `config` to `copy_to`, replacing each loopback port that is in use with a free one."""
-    _copy(config, copy_to, lambda port: port if _is_free(port) else free_port())
-
-
 def copy_with_free_ports(config: Path, *, copy_to: Path) -> None:
     """Copy `config` to `copy_to`, replacing every loopback port with one that this process reserves."""
-    _copy(config, copy_to, lambda _port: free_port())
-
-
-def _copy(config: Path, copy_to: Path, choose: Callable[[int], int]) -> None:
     _copy_writable(config, copy_to)
-    chosen = functools.cache(choose)
+    chosen = functools.cache(lambda _port: free_port())
     for path in sorted(copy_to.rglob("*.yaml")):
         text = _ADDRESS.sub(lambda found: f"{HOST}:{chosen(int(found[1]))}", path.read_text(encoding="utf-8"))
         path.write_text(text, encoding="utf-8")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 import tempfile
 import time
 from pathlib import Path
@@ -22,8 +23,7 @@ SECONDS = 6
 
 @pytest.fixture(autouse=True)
 def _apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Use separate ports and directories."""
-    monkeypatch.setattr("gateway.features.demo.ports._is_free", lambda _port: False)
+    """Use separate directories."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
 
@@ -83,6 +83,24 @@ def test_demo_succeeds_if_the_machine_stalls_past_the_end_time(
     assert stood_still
     assert code == 0, text
     assert "is the new leader; writes resumed" in text
+
+
+@pytest.mark.long
+@pytest.mark.timeout(400)
+def test_sites_show_policies_a_rollback_and_a_failover() -> None:
+    result = CliRunner().invoke(cli, ["cluster", "demo", "--sites"])
+    text = result.output
+    assert result.exit_code == 0, text
+    assert "rollback: nothing was written: west does not respond" in text
+    alarm_s, picture_s = map(float, re.findall(r"reached south after (\S+) s", text))
+    assert alarm_s < picture_s
+    assert 5 < float(re.findall(r"RTO +(\S+) s", text)[0]) < scaled_timeout(45)
+    assert float(re.findall(r"RPO +(\S+) s", text)[0]) < 10
+
+
+def test_sites_take_no_other_option():
+    result = CliRunner().invoke(cli, ["cluster", "demo", "--sites", "--for", "30s"])
+    assert (result.exit_code, "expected it alone" in result.stderr) == (2, True)
 
 
 def test_doubting_needs_pbft():

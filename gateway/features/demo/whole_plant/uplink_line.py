@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from typing import Final
 
 from gateway.features.demo.ports import HOST
@@ -14,7 +15,8 @@ _CHUNK_BYTES: Final = 65536
 class UplinkLine:
     """A TCP relay from `port` to `broker_port`. While it is cut, it refuses connections."""
 
-    def __init__(self, *, port: int, broker_port: int) -> None:
+    def __init__(self, *, port: int, broker_port: int, bytes_per_s: float = math.inf) -> None:
+        self._rate: Final = bytes_per_s
         self.is_cut = False
         self._port: Final = port
         self._broker_port: Final = broker_port
@@ -50,15 +52,18 @@ class UplinkLine:
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 if not self.is_cut:
                     from_broker, broker = await asyncio.open_connection(HOST, self._broker_port)
-                    await asyncio.gather(_copy(from_client, broker), _copy(from_broker, client))
+                    await asyncio.gather(
+                        _copy(from_client, broker, self._rate), _copy(from_broker, client, self._rate)
+                    )
         finally:
             self._clients.remove(client)
             client.close()
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, bytes_per_s: float) -> None:
     """Copy until either side closes its connection, then close the writer."""
     with contextlib.closing(writer), contextlib.suppress(OSError):
         while data := await reader.read(_CHUNK_BYTES):
             writer.write(data)
             await writer.drain()
+            await asyncio.sleep(len(data) / bytes_per_s)
