@@ -86,7 +86,7 @@ in the gateway:
   the status has each member's version and the store's size, and health names a duplicate: {status: done, proof: [tests/cluster/embedded/test_cluster_status.py]}
   other parts of the gateway are notified of the leader and of decisions: {status: done, proof: [tests/cluster/server/test_channels.py]}
   publish rules that apply only on the leader: {status: todo, kind: not-planned, why: "values that the other gateways read during a leader change would be late or missing"}
-  prefetching for other sites notices that it has stopped paying off: {status: todo, kind: defect, why: "only the trials report changes to its model caches, so in a gateway they never evict"}
+  prefetching for other sites notices that it has stopped paying off: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py::test_predictive_stops_updating_a_copy_when_its_predictions_fail]}
 
 a redundant pair:
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}

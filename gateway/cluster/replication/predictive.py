@@ -20,7 +20,8 @@ SMOOTHING_WEIGHT: Final = 0.5  # smoothing weight of the latest week
 MIN_PROBABILITY: Final = 0.6  # minimum read probability for prefetching
 SHIFTS_MIN: Final = 24  # shifts of history that the alternative method needs
 SHIFTS_MAX: Final = 126
-MISS_COST: Final = 1.0  # cost of a cache miss, as a multiple of the size of the data
+MISS_COST: Final = 2.0  # cost of a read that waits for its update, as a multiple of that of a prefetch
+HIT_WEIGHT: Final = 0.02  # smoothing weight of the latest prefetch
 MIN_HIT_RATE: Final = 0.8  # minimum fraction of prefetched data that must be read
 ON_DEMAND: Final = "on demand"
 ERROR_THRESHOLD: Final = 0.05  # mean squared error above which the alternative method is also tried
@@ -106,84 +107,25 @@ class ReadForecaster:
                 del self.habits[name]
 
 
-class Cache:
-    """Model of a site's size-limited LRU cache of other sites' data."""
-
-    def __init__(self, capacity: float) -> None:
-        self.capacity: Final = capacity
-        self.sizes: Final[dict[str, float]] = {}  # most recently read last
-        self.misses = 0
-        self.fetched = 0.0
-        self.hits = 1.0  # exponentially weighted fraction of prefetched items that were read
-        self._prefetched: set[str] = set()  # prefetched and not yet read
-
-    def read(self, name: str, size: float) -> bool:
-        """Record a read and return whether it was a cache hit."""
-        is_there = self.sizes.pop(name, None) is not None
-        self._update_hit_rate(name, 1.0)
-        if not is_there:
-            self.misses += 1
-            self.fetched += size
-        self._put(name, size)
-        return is_there
-
-    def fetch(self, name: str, size: float) -> None:
-        """Prefetch an item."""
-        if self.sizes.pop(name, None) is None:
-            self.fetched += size
-            self._prefetched.add(name)
-        self._put(name, size)
-
-    def evict(self, name: str) -> None:
-        """Evict an item that has changed."""
-        self.sizes.pop(name, None)
-        self._update_hit_rate(name, 0.0)
-
-    def _update_hit_rate(self, name: str, use: float) -> None:
-        if name in self._prefetched:
-            self._prefetched.remove(name)
-            self.hits += 0.02 * (use - self.hits)
-
-    def _put(self, name: str, size: float) -> None:
-        self.sizes[name] = size
-        while len(self.sizes) > 1 and sum(self.sizes.values()) > self.capacity:
-            oldest = next(iter(self.sizes))
-            del self.sizes[oldest]
-            self._update_hit_rate(oldest, 0.0)
-
-
 class Prefetch:
-    """Chooses what one site prefetches. A plain cache is simulated alongside and used if it is cheaper."""
+    """Chooses the copies that are updated ahead of each shift, while that is cheaper than waiting for reads.
 
-    def __init__(self, capacity: float, reads: ReadForecaster, costs: Costs | None = None) -> None:
-        """Initialise the policy. `capacity` is the cache capacity in bytes."""
+    A copy pauses again, so an update is useful for one shift only.
+    """
+
+    def __init__(self, reads: ReadForecaster, costs: Costs | None = None) -> None:
         self._reads: Final = reads
-        self._capacity: Final = capacity
-        self._prefetching_cache: Final = Cache(capacity)
-        self._plain_cache: Final = Cache(capacity)
-        self._read: dict[str, float] = {}
+        self._read: Final[set[str]] = set()
+        self._likely: set[str] = set()
+        self._hit_rate = 1.0  # exponentially weighted fraction of the likely items that were read
         self.probabilities: Mapping[str, float] = {}  # each item's probability of a read in this shift
         self.rivals: Final = CostComparison((ON_DEMAND,), costs)
 
-    def start_shift(self, shift: int, sizes: Mapping[str, float]) -> list[str]:
-        """Return the items to prefetch now, most probable first.
-
-        `sizes` has the size of every existing item.
-        """
-        expected = self.probabilities = self._reads.expect(shift)
-        likely = sorted(
-            (name for name, chance in expected.items() if chance >= MIN_PROBABILITY and name in sizes),
-            key=lambda name: (-expected[name], name),
-        )
-        chosen, left = [], self._capacity
-        for name in likely:
-            left -= sizes[name]
-            if left < 0:
-                break
-            chosen.append(name)
-        for name in reversed(chosen):  # so that the most probable is evicted last
-            self._prefetching_cache.fetch(name, sizes[name])
-        return chosen if self._is_worthwhile() else []
+    def start_shift(self, shift: int, names: Collection[str]) -> Collection[str]:
+        """Return those of the existing items `names` that are to be prefetched now."""
+        self.probabilities = self._reads.expect(shift)
+        self._likely = {name for name in names if self.probabilities.get(name, 0.0) >= MIN_PROBABILITY}
+        return self._likely if self._is_worthwhile() else ()
 
     def upcoming(self, shift: int) -> list[str]:
         """Return the items to prefetch for the next `shift`, while the current one lasts."""
@@ -191,29 +133,20 @@ class Prefetch:
         return [name for name, chance in expected.items() if chance >= MIN_PROBABILITY]
 
     def _is_worthwhile(self) -> bool:
-        return self.rivals.active_choice == POLICY and self._prefetching_cache.hits >= MIN_HIT_RATE
+        return self.rivals.active_choice == POLICY and self._hit_rate >= MIN_HIT_RATE
 
-    def read(self, name: str, size: float) -> None:
+    def read(self, name: str) -> None:
         """Record a read of an item."""
-        self._read[name] = size
-        self._prefetching_cache.read(name, size)
-        self._plain_cache.read(name, size)
-
-    def record_change(self, name: str) -> None:
-        """Record that another site changed an item."""
-        self._prefetching_cache.evict(name)
-        self._plain_cache.evict(name)
+        if name in self._likely and name not in self._read:
+            self._hit_rate += HIT_WEIGHT * (1 - self._hit_rate)
+        self._read.add(name)
 
     def end_shift(self, shift: int) -> None:
         """Update the forecasts and costs at the end of a shift."""
-        self._reads.end_shift(shift, self._read)
-        mean = sum(self._read.values()) / max(1, len(self._read))
+        read, likely = self._read, self._likely
+        self._reads.end_shift(shift, sorted(read))
+        self._hit_rate *= (1 - HIT_WEIGHT) ** len(likely - read)
         self.rivals.add(
-            {
-                POLICY: self._prefetching_cache.fetched + MISS_COST * mean * self._prefetching_cache.misses,
-                ON_DEMAND: self._plain_cache.fetched + MISS_COST * mean * self._plain_cache.misses,
-            }
+            {POLICY: len(likely) + MISS_COST * len(read - likely), ON_DEMAND: MISS_COST * len(read)}
         )
-        self._read = {}
-        for cache in (self._prefetching_cache, self._plain_cache):
-            cache.misses, cache.fetched = 0, 0.0
+        read.clear()

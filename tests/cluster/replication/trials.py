@@ -14,7 +14,7 @@ import msgspec
 from gateway.cluster.replication.adaptive import CopyChoice
 from gateway.cluster.replication.cost import LinkOffer, SiteBacklog, choose_link
 from gateway.cluster.replication.latency import LeaderChoice, total_latency_s
-from gateway.cluster.replication.predictive import Cache, Prefetch, ReadForecaster
+from gateway.cluster.replication.predictive import Prefetch, ReadForecaster
 from gateway.cluster.replication.priority import WeightedRoundRobin
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.features.forecasts.forecast import autoregressive
@@ -86,42 +86,31 @@ def latency(accesses: list[Access]) -> tuple[float, float]:
     return waited, min(fixed.values())
 
 
-def predictive(
-    accesses: list[Access], *, site: str = "south", room: int = 30, learn: int = 42
-) -> dict[str, float]:
-    """Return cache misses and bytes fetched, relative to a plain cache of the same size.
+def predictive(accesses: list[Access], *, site: str = "south", learn: int = 42) -> dict[str, float]:
+    """Return the reads that wait and the copies that are updated, relative to updating them on demand.
 
-    The first `learn` shifts are for training and are not counted.
+    A copy pauses again after each shift. The first `learn` shifts are for training and are not counted.
     """
-    sizes = {access.key: float(access.size) for access in accesses}
-    size = next(iter(sizes.values()))
-    prefetch = Prefetch(
-        room * size, ReadForecaster(other=lambda past, ahead: autoregressive(past, ahead, differences=0))
-    )
-    prefetching, baseline, before = Cache(room * size), Cache(room * size), (0, 0.0, 0, 0.0)
+    names = {access.key for access in accesses}
+    prefetch = Prefetch(ReadForecaster(other=lambda past, ahead: autoregressive(past, ahead, differences=0)))
+    waits = updates = on_demand = 0
     for hour, now in by_hour(accesses):
         shift = hour // 8
         if hour % 8 == 0:
-            for name in reversed(prefetch.start_shift(shift % 21, sizes)):
-                prefetching.fetch(name, sizes[name])
-            if shift == learn:
-                before = prefetching.misses, prefetching.fetched, baseline.misses, baseline.fetched
+            prefetched, read = set(prefetch.start_shift(shift % 21, names)), set()
         for access in now:
             if access.site == site and not access.is_write:
-                prefetch.read(access.key, access.size)
-                prefetching.read(access.key, access.size)
-                baseline.read(access.key, access.size)
-            elif access.is_write and access.site != site:
-                for cache in (prefetch, prefetching, baseline):
-                    (cache.record_change if isinstance(cache, Prefetch) else cache.evict)(access.key)
+                prefetch.read(access.key)
+                read.add(access.key)
         if hour % 8 == 7:
             prefetch.end_shift(shift % 21)
             if shift % 3 == 2:
                 prefetch.rivals.end_day()
-    return {
-        "first reads that wait": (prefetching.misses - before[0]) / max(1, baseline.misses - before[2]),
-        "bytes": (prefetching.fetched - before[1]) / max(1.0, baseline.fetched - before[3]),
-    }
+            if shift >= learn:
+                waits += len(read - prefetched)
+                updates += len(read | prefetched)
+                on_demand += len(read)
+    return {"first reads that wait": waits / max(1, on_demand), "bytes": updates / max(1, on_demand)}
 
 
 def intelligent(accesses: list[Access]) -> tuple[float, float]:

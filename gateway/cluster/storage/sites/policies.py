@@ -314,8 +314,8 @@ class Policies:
         self._read[key] = self._read.get(key, 0.0) + size
         self._read_at_s[key] = self._now_s()
         self.advisor.record_read(site, match)
-        if site in self._prefetchers:
-            self._prefetchers[site].read(match, 1.0)
+        if site in self._prefetchers and "predictive" in self._facts[match].policies:
+            self._prefetchers[site].read(match)
 
     async def _handle_usage(self, site: str, usage: Any) -> UsageAck:
         for match, count in usage.bytes.items():
@@ -369,11 +369,11 @@ class Policies:
         return True
 
     def _start_shift(self, site: str, shift: int) -> None:
-        names = {
-            match: 1.0  # a read and a prediction resume the same copy, so they cost the same
+        names = [
+            match
             for match, facts in self._facts.items()
             if "predictive" in facts.policies and site in facts.sites
-        }
+        ]
         if not names:
             return
         ahead = self._prefetchers.get(site)
@@ -381,8 +381,6 @@ class Policies:
             ahead = self._prefetchers[site] = self._new_prefetcher(site, None)
         elif self._shift >= 0:
             ahead.end_shift(self._shift)
-            for match in names:  # a copy pauses again, so an update is useful for one shift only
-                ahead.record_change(match)
             if shift % 3 == 0:
                 ahead.rivals.end_day()
         chosen = ahead.start_shift(shift, names)
@@ -394,7 +392,7 @@ class Policies:
     def _new_prefetcher(self, site: str, costs: Costs | None) -> Prefetch:
         habits = self._habits.setdefault(site, {})
         reads = ReadForecaster(habits, other=lambda past, steps: autoregressive(past, steps, differences=0))
-        return Prefetch(math.inf, reads, costs)
+        return Prefetch(reads, costs)
 
     def _sizes(self) -> dict[str, float]:
         """Return the total size of the keys of each rule whose policies use measurements."""
