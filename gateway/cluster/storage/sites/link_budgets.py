@@ -53,7 +53,7 @@ class LinkBudgets:
     def warnings(self) -> list[str]:
         """Return a warning for each exhausted budget."""
         return [
-            f"the budget of the line {line} to {site} is exhausted: rules with `cost` send only urgent changes"
+            f"the budget of the line {line} to {site} is exhausted: `cost` sends only urgent changes"
             for site, line in self._links
             if (left := self.remaining(site, line)) is not None and left <= 0
         ]
