@@ -110,7 +110,7 @@ def test_the_affordable_part_of_a_backlog_is_sent_at_the_deadline():
     async def story():
         await plant.upload("north", b"a/large", bytes(20_000))
         for number in range(4):
-            await plant.write("north", b"a/%d" % number, bytes(4000))
+            await plant.write("north", b"a/%d" % number, random.Random(number).randbytes(4000))
         await asyncio.sleep(30)
         assert list(user_keys(plant["south"])) == [b"a/0", b"a/1"]
         assert any("cost more than the remaining budget" in text for text in plant.warnings("north"))
