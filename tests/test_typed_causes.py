@@ -56,6 +56,7 @@ OLDER_RELEASE = [
     "str(error).startswith(UNSUPPORTED)",
     "LOST_STATE_REASON in reason",
     "NUMBER_IN_USE in reason",
+    "_SILENT_SITE.match(str(error))",
     "marker in error",
     "reason.startswith('nothing at ')",
     "reason.startswith((OTHER_CLUSTER, _OTHER_NAME))",

@@ -19,6 +19,7 @@ OTHER_RULES: Final = "expected the same rules at all sites"
 UNKNOWN_SESSION: Final = "the session is not known: open a new one"
 UNKNOWN_LEASE: Final = "there is no lease"  # followed by its number
 PRECONDITION_CHANGED: Final = "a key that this needs has changed"
+_SILENT_SITE: Final = re.compile(r"nothing was written: (?:.*?; )??(\S+) does not respond(?:;|$)")
 
 
 class ErrorCause(enum.Enum):
@@ -75,7 +76,7 @@ def classify_error(error: GatewayError) -> RejectionKind:
 
 def silent_site(error: GatewayError) -> str:
     """Return the site whose silence has ended an all-or-none write, or an empty string."""
-    match = re.match(r"nothing was written: (?:.*?; )??(\S+) does not respond(?:;|$)", str(error))
+    match = _SILENT_SITE.match(str(error))
     return match[1] if match else ""
 
 
