@@ -81,6 +81,7 @@ def test_a_point_that_takes_commands_is_not_inverted_by_its_signal_s_row(site):
     assert (
         "row 3, centre expr: found none for a command, expected not value as in the signal's row 2" in output
     )
+    assert "to leave the command as it is, set `write` to no in that row" in output
     site.run(table(SINGLE, "centre expr;centre write", f"{NOT};no", ";"), ALL)
     assert inversions(site, "b") == (1, 0)
 
@@ -130,6 +131,30 @@ def test_a_double_point_is_swapped_as_the_message_says(site):
     site.run(table(DOUBLE, "centre expr;centre result", f"{swap};int", ";"), ALL)
     points = [point.model for rule in load(site.root, kinds()).expose for point in rule.points]
     assert sorted((p.at, p.expr, p.write) for p in points) == [(2001, swap, False), (5001, None, True)]
+
+
+@pytest.mark.parametrize("command", ["value", "3 - value"])
+def test_the_command_of_a_swapped_double_tag_is_imported_as_the_message_says(site, command):
+    titles, signal = "expr;result;write.expr", "3 - value if 0 < value < 3 else value;int;"
+    output = site.run(table(DOUBLE, titles, signal, ";;"), ALL, code=78)
+    assert "in a column write.expr instead (`value` for none)" in output
+    site.run(table(DOUBLE, titles, signal, f";;{command}"), ALL)
+    assert tag_of(site, "b").write.expr == command
+
+
+@pytest.mark.parametrize(("title", "other", "same"), [("station", "8", "7"), ("link", "rel", "rtu")])
+def test_a_cell_that_contradicts_the_tag_is_an_error_in_a_list_without_devices(site, title, other, same):
+    sheet = f"tag;centre CA;centre IOA;centre TI;{title}\nb/u;1;1001;13;"
+    output = site.run(sheet + other, ALL, code=78)
+    assert f"row 2, {title}: found '{other}', expected the tag's {same}" in output
+    site.run(sheet + same, ALL)
+
+
+def test_two_addresses_of_a_new_device_are_the_only_error(site):
+    sheet = "device;device.link;device.common_address;tag;IOA;TI\nn;rtu;7;q;1;30\nn;rtu;8;q;51;45"
+    output = site.run(sheet, ALL, code=78)
+    assert "row 3, device.common_address: found '8' for n, expected '7' as in row 2" in output
+    assert "not imported" not in output
 
 
 @pytest.mark.parametrize("marks", [("", "x"), ("", "BO1"), ("bo:1", "")])

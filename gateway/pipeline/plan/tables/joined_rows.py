@@ -20,6 +20,7 @@ from gateway.pipeline.plan.tables.tag_sheet import DEVICE, TAG, cell_at
 _CONVERTING: Final = frozenset({"scale", "expr", "convert"})
 _INVERSION: Final = "not value"
 _OFF_AT: Final = "write.off_at"
+_OWN_EXPR: Final = "state the command's conversion in a column write.expr instead (`value` for none)"
 _SWAP: Final = (
     f"found `{_INVERSION}` for a double point, which has four states. To swap ON and OFF, give its served "
     "point the expr `3 - value if 0 < value < 3 else value` and the result `int`"
@@ -125,7 +126,8 @@ class JoinedRows:
             is_alike = not cell if value is None else tag_cells.is_unchanged(key, cell, value)
         if not is_alike:
             found, expected = (f"'{clip(text)}'" if text else "none" for text in (cell, own))
-            remedy = "write the same in both, or give the command a tag of its own"
+            remedy = _OWN_EXPR if key == "expr" else "write the same in both"
+            remedy += ", or give the command a tag of its own"
             self._error(row, key, f"found {found} for a command, expected {expected} as in {place}: {remedy}")
 
     def _separate_inversions(self, commands: list[_Part]) -> None:

@@ -23,6 +23,10 @@ from gateway.pipeline.plan.tables.listed_points import ListedPoint, build_point,
 from gateway.pipeline.plan.tables.signal_list import point_cells
 from gateway.pipeline.plan.tables.tag_sheet import cell_at
 
+_SEPARATE_COMMAND: Final = (
+    "to leave the command as it is, set `write` to no in that row. An expr here would convert or invert it"
+)
+
 
 class _Signal(msgspec.Struct, eq=False):
     """The values that a row has for the server, without its empty cells."""
@@ -147,9 +151,7 @@ class PointRows:
             if key not in command.values and inherited.get(key) is not None:
                 if key == "scale" or takes_commands:
                     place = "its signal" if status.row == command.row else f"the signal's row {status.row}"
-                    remedy = "repeat it here" + (
-                        ", or set `write` to no in that row for a separate command" if key == "expr" else ""
-                    )
+                    remedy = _SEPARATE_COMMAND if key == "expr" else "repeat it here"
                     text = f"found none for a command, expected {format_inline(inherited[key])} as in {place}"
                     self._error(command.row, CellError(f"{text}: {remedy}", key))
                 return False

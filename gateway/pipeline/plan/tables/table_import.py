@@ -88,6 +88,8 @@ class TableImport:
                 self._edits.extend(points.edits)
                 self.unchanged += points.unchanged
                 self.omitted += points.omitted
+        elif self.errors and not is_list and not dict(rows).keys() <= {"", *self._tables.devices}:
+            columns.errors.clear()  # the titles depend on the driver of a device that could not be created
         self.errors.extend(columns.errors)
         self.needs_octets: Final = columns.needs_octets or self._device_columns.needs_octets
 
@@ -251,9 +253,11 @@ class TableImport:
         titles = ["address" if title == "at" else title for title in self._header.cells]
         compared = {
             title: titles.index(title)
-            for title in ("type", "unit", "low", "high", "address")
+            for title in ("type", "unit", "low", "high", "link", "station", "address")
             if title in titles
         }
+        # In a server's table of addresses, `station` has the name of its own outstation.
+        outstations = {("station", server.name.partition(" ")[2]) for server in self._columns.of_servers}
         for name, row in rows:
             if name not in tags:
                 hint = did_you_mean(name, tags) if len(self.errors) < _HINTS_MAX else ""
@@ -270,6 +274,7 @@ class TableImport:
                 cell, value = cell_at(row, at), own[title]
                 if (
                     cell not in NO_VALUE
+                    and (title, cell) not in outstations
                     and value not in {None, ""}
                     and not tag_cells.is_exported(cell, value)
                 ):
