@@ -22,8 +22,21 @@ class Termination:
     """The end that a device may still report for a command that is complete with its confirmation."""
 
     def __init__(self) -> None:
-        self.is_expected = False  # the device has reported such ends before
+        self.is_expected = False  # the device's protocol has one, and the device is not known to omit it
         self.is_positive: bool | None = None  # None until it arrives
+        self._on_failure: Callable[[], None] = lambda: None
+
+    def arrive(self, *, is_positive: bool) -> None:
+        """Record the end that the device has reported."""
+        self.is_positive = is_positive
+        if not is_positive:
+            self._on_failure()
+
+    def call_on_failure(self, callback: Callable[[], None]) -> None:
+        """Call `callback` when a negative termination arrives, or now if it has."""
+        self._on_failure = callback
+        if self.is_positive is False:
+            callback()
 
     @property
     def is_pending(self) -> bool:
@@ -35,9 +48,9 @@ _TERMINATION: Final[ContextVar[Termination | None]] = ContextVar("termination", 
 
 
 @contextmanager
-def awaiting_termination() -> Iterator[Termination]:
-    """Yield the `Termination` that the driver which runs in this block may fill in, also afterwards."""
-    token = _TERMINATION.set(termination := Termination())
+def awaiting_termination(termination: Termination) -> Iterator[Termination]:
+    """Let the driver which runs in this block fill in `termination`, also afterwards."""
+    token = _TERMINATION.set(termination)
     try:
         yield termination
     finally:

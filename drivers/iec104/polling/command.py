@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+from collections import Counter
 from collections.abc import Callable, Container, Mapping
 from contextvars import copy_context
 from functools import partial
@@ -35,6 +36,7 @@ from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command
 from gateway.kit.writes.read_back import ReadBack
 
 COMMANDS, SELECTIONS = command_limits("iec104", "stations")
+_OMISSIONS: Final = 2  # commands in a row without a termination, after which none is expected
 
 
 class Reply(enum.Enum):
@@ -194,6 +196,8 @@ class StationCommands(DeviceCommands[Target, Action]):
         # by target: the last switching command, if it was complete without the termination that may follow
         self._unterminated: Final[dict[Key, Termination]] = {}
         self._terminating: Final[set[tuple[int, int]]] = set()  # the stations and types that have had one
+        # commands since the last termination: by target, and by station and type
+        self._omitted: Final = Counter[tuple[int, ...]]()
 
     # Called by the driver
 
@@ -331,13 +335,15 @@ class StationCommands(DeviceCommands[Target, Action]):
         if COMMAND_OF[key[1]].name not in _STATES or _value_and_select(key[1], pending.columns)[1]:
             return
         termination = current_termination()
-        termination.is_expected = key[:2] in self._terminating and key not in self._unterminated
+        termination.is_expected = self._omitted[key if key[:2] in self._terminating else key[:2]] < _OMISSIONS
+        self._omitted.update((key, key[:2]))
         self._unterminated[key] = termination
         if pending.end.done() and (reply := pending.end.result()[0]) in {Reply.DONE, Reply.REFUSED}:
             self._terminate(key, is_positive=reply is Reply.DONE)
 
     def _terminate(self, key: Key, *, is_positive: bool) -> None:
-        self._unterminated.pop(key).is_positive = is_positive
+        self._unterminated.pop(key).arrive(is_positive=is_positive)
+        del self._omitted[key]
         self._terminating.add(key[:2])
 
     def _read(self, target: Target) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final, Protocol
 
 from drivers.iec104.information import SWITCHES
@@ -24,8 +25,9 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 HOLD_S: Final = 1.0  # the longest that a mirror, and the events behind it, wait for the confirmation
-CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output, or for the station's
+CHANGE_NS: Final = 2 * NS_PER_S  # the longest that a termination waits for an output
 POLL_S: Final = 0.2  # the same if the tag has the value already, so that it may report nothing
+TERMINATION_NS: Final = 4 * NS_PER_S  # the longest that it then waits for the station's own
 READ_NS: Final = NS_PER_S  # before the timeout, the device is read, in case it is polled slowly
 _SINGLE_PRECISION: Final = 2.0**-23
 _POSITIONS: Final = frozenset({"single", "double"})
@@ -59,6 +61,7 @@ class Mirror:
         self.commanded: Final = commanded
         self.termination: Final = termination  # the device's own
         self.is_sent: Final = asyncio.Event()
+        self.is_replaced: Final = asyncio.Event()  # the client has sent the object's next command
         self.is_held = True  # until the confirmation is sent
         self.is_required = False  # the command fails unless the object reaches the commanded state
         self.timer: asyncio.TimerHandle | None = None  # ends the hold
@@ -98,7 +101,10 @@ class Mirrors:
     def expect(self, served: ServedObject, value: Value, *, state: int | None) -> Iterator[Mirror]:
         """Watch for the mirror of a command while it is executed. `state` is as in `Commanded`."""
         commanded = self._returns.begin(served, state, self._clock.monotonic_ns())
-        with awaiting_termination() as termination:
+        for earlier in self._expected:
+            if earlier.served.point.name == served.point.name:
+                earlier.is_replaced.set()
+        with awaiting_termination(Termination()) as termination:
             mirror = Mirror(served, value, commanded, termination)
             self._expected.append(mirror)
             try:
@@ -106,11 +112,20 @@ class Mirrors:
                     mirror.is_required = served.shows_position and not q.is_bad(self._read(served)[1])
                     if self._has_value(mirror):  # nothing will move, so a change would be a trip
                         commanded.until_ns = commanded.since_ns
+                    elif mirror.is_required and served.family.name == "double":
+                        has_arrived = partial(self._has_value, mirror)
+                        self._returns.travelling[commanded] = served.point.name, has_arrived
                 yield mirror
             finally:
+                self._returns.travelling.pop(commanded, None)
                 self._expected.remove(mirror)
                 self._returns.end(commanded, mirror.until_ns)
                 self.release(mirror)
+
+    def is_moving(self, served: ServedObject) -> bool:
+        """Return whether a switch is on its way to the state of a double command, of whichever client."""
+        travelling = self._returns.travelling.values()
+        return any(name == served.point.name and not has_arrived() for name, has_arrived in travelling)
 
     def admit(self, asdu: Asdu) -> bool:
         """Return whether an ASDU of events may be sent now. If so, the caller must send it."""
@@ -135,13 +150,17 @@ class Mirrors:
         else:
             wait_ns = now_ns + (CHANGE_NS if self._can_show(mirror) else 0)
         is_positive = await self._wait(mirror, wait_ns)
+        self._returns.travelling.pop(mirror.commanded, None)
         # An output may be read later than its termination, but a position that is overdue has failed.
         is_over = mirror.is_required or not is_positive or self._has_value(mirror)
         mirror.until_ns = self._clock.monotonic_ns() + 1 if is_over else timeout_ns
         # A station can still fail a command after the state has arrived.
-        termination, until_ns = mirror.termination, min(timeout_ns, self._clock.monotonic_ns() + CHANGE_NS)
-        while is_positive and termination.is_pending and self._clock.monotonic_ns() < until_ns:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S / 4)
+        termination = mirror.termination
+        until_ns = min(timeout_ns, self._clock.monotonic_ns() + TERMINATION_NS)
+        while is_positive and termination.is_pending and self._clock.monotonic_ns() < until_ns:
+            if mirror.is_replaced.is_set():
+                break
+            await wait_at_most(POLL_S / 4, mirror.is_replaced)
         return is_positive and termination.is_positive is not False
 
     async def _wait(self, mirror: Mirror, until_ns: int) -> bool:

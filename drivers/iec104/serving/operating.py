@@ -96,6 +96,10 @@ class CommandHandler:
         action = conversion.action_from_wire(action)
         if asdu.test:  # a test command is confirmed but not executed
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
+        elif self._mirrors.is_moving(served):
+            self._drop_selection(served)
+            reason = "the switch has not reached the position of its last command"
+            self._reject_audited(asdu, served, reason, RejectionCause.BUSY)
         elif is_select(asdu):
             self._select(asdu, served, value, action)
         else:

@@ -7,6 +7,7 @@ others it is decided when they are sent.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final
 
 from drivers.iec104.serving.served import ServedObject
@@ -78,6 +79,8 @@ class Returns:
     def __init__(self) -> None:
         self.look: SnapshotGetter | None = None  # the live values
         self._commands: Final[dict[tuple[int, int], deque[Commanded]]] = {}  # newest first
+        # by command that a switch has not completed: its tag, and whether it has the commanded state now
+        self.travelling: Final[dict[Commanded, tuple[str, Callable[[], bool]]]] = {}
         self._open = 0
         self._until_ns = 0  # the latest end of the others
 

@@ -25,6 +25,7 @@ NEVER_SENT: Final = "the gateway stopped while it was queued; it was not sent"
 UNFINISHED_OUTCOMES: Final = frozenset({Outcome.ACCEPTED})
 TRAVEL: Final = "travel"  # the step after which a control centre is told that the device has accepted
 ALARM: Final = "alarm"  # the step after the failure of such a command has been reported
+TERMINATION: Final = "termination"  # the step at which a device fails a command that it had confirmed
 
 Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the same id
 
@@ -46,7 +47,7 @@ class AuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     time: str  # RFC 3339, the gateway's wall clock
     id: str
     issuer: str
-    step: str = ""  # "select" or "cancel" for a selection; `TRAVEL` or `ALARM`; otherwise ""
+    step: str = ""  # "select" or "cancel" for a selection; `TRAVEL`, `ALARM`, `TERMINATION` or ""
     selection: str = ""  # the id of the selection that a command uses
     group: str = ""  # the id of the command with several values that this one is part of
     target: str
@@ -247,7 +248,7 @@ class Audit:
             self._commands.append(_line(command, result, now_ns, step), sync=True)
 
     def record_step(self, record: AuditRecord, now_ns: int, step: str) -> None:
-        """Durably repeat a command's record as the step `TRAVEL` or `ALARM`."""
+        """Durably repeat a command's record as the step `TRAVEL`, `ALARM` or `TERMINATION`."""
         line = _json(msgspec.structs.replace(record, time=rfc3339(now_ns) or str(now_ns), step=step))
         with self._lock:
             self._commands.append(line, sync=True)

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
+from gateway.core.acceptance import awaiting_termination, current_termination
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.tasks import Launch
-from gateway.pipeline.commands.audit import TRAVEL, audit_record
+from gateway.pipeline.commands.audit import TERMINATION, TRAVEL, audit_record
 from gateway.pipeline.commands.unfinished import UnfinishedCommands
+
+_log = logging.getLogger("gateway.flow.gatekeeper")
 
 
 class MovingSwitch(NamedTuple):
@@ -59,7 +64,9 @@ class SlowCommands:
                 self._launch("accepted command", announce(tell_sender))
 
         try:
-            (result,) = await send(on_accepted)
+            with awaiting_termination(current_termination()) as termination:
+                (result,) = await send(on_accepted)
+            termination.call_on_failure(partial(self._audit_negative_termination, command))
             if switch.is_of_centre and switch in self.moving:
                 await is_told.wait()
                 if not result.outcome.is_confirmed:
@@ -67,3 +74,11 @@ class SlowCommands:
         finally:
             self.moving.discard(switch)
         return result
+
+    def _audit_negative_termination(self, command: Command) -> None:
+        """Record the failure of a command that already has its result, whose sender may not learn of it."""
+        reason = "confirmed, but then: the device sent a negative termination"
+        facts = {"target": command.target, "id": command.id, "issuer": command.issuer, "reason": reason}
+        _log.warning("a command failed after its confirmation", extra=facts)
+        record = audit_record(command, command.result(Outcome.UNKNOWN, reason), self._clock.wall_ns())
+        self._launch("failed command", self._unfinished.audit_step(TERMINATION, record))

@@ -98,7 +98,7 @@ class UnfinishedCommands:
             )
 
     async def audit_step(self, step: str, record: AuditRecord) -> None:
-        """Audit the step `TRAVEL` or `ALARM` of a command. A failure to do so is logged."""
+        """Audit a step of a command, as in `Audit.record_step`. A failure to do so is logged."""
         try:
             await self._run_in_thread(partial(self._audit.record_step, record, self._clock.wall_ns(), step))
         except StorageError as error:
