@@ -102,6 +102,8 @@ controlled station:
   spontaneous, cyclic, background scan, on request: {status: done, proof: &served [tests/drivers/iec104/test_iec104_controlled.py]}
   return information caused by a remote command (cause 11), followed by the termination: {status: done, proof: &switching [tests/drivers/iec104/serving/test_iec104_switching.py]}
   a station's own causes 11 and 12, and its termination: {status: done, proof: *switching}
+  a moving switch rejects further commands of the server's control centres: {status: done, how: "after a double command", proof: *switching}
+  the same for DNP3 masters, other servers and other senders: {status: todo, kind: defect, why: "only the IEC 104 and 101 server follows a commanded position. Their second command reaches the station, unless the tag has `termination: wait` or `verify: readback`"}
   cause 11 for a control centre that is away during a restart: {status: done, how: "for the events of IEC 104 and 101 stations", proof: *switching}
   the same for other points: {status: todo, kind: defect, why: "for other protocols, for converted points and for a position that was only interrogated, the last 16 commands of an object are remembered in memory. After a restart of the gateway or the server, their queued changes are sent as spontaneous"}
   status events go before measurements: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
@@ -114,7 +116,7 @@ controlled station:
     when: "Without `clients`, a test client takes the events of a control centre that is away if it has been connected for 24 hours longer in all, or if it is connected 24 hours after it replaced the centre. This also applies to a DNP3 master without `allow`."
     remedy: "List the control centre's addresses under `clients`, or in the master's `allow`."
     why: "only time distinguishes a control centre from a test client"
-  no event is repeated while a queue waits for another address: {status: todo, kind: defect, why: "an address's progress is stored hourly, at a change of address and at a stop, so a crash repeats up to an hour of events. After a change of address, a station's next response repeats unchanged states once. This also applies to DNP3"}
+  no event is repeated while a queue waits for another address: {status: todo, kind: defect, why: "a rollback to 0.6.0 repeats the events that are kept. After a restart, they count as waiting until a client connects. After a change of address, a station's next response repeats unchanged states once. This also applies to DNP3"}
   an edit of a device repeats no unchanged state: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py, tests/drivers/iec104/serving/test_iec104_switching.py]}
   the same in every case: {status: todo, kind: defect, why: "states are repeated as events if the edit also restarts the server, for a centre that is away during two edits, for the later parts of a scan that arrives in parts, and for a DNP3 master if another master reads values before the device has been read again"}
   a freeze returns a current total, or marks it: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_counter_freeze.py]}

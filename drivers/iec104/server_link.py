@@ -21,6 +21,7 @@ from gateway.config.keys.networks import Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.parsing.table_dialect import Dialect
+from gateway.config.section_models.servers import DEFAULT_GROUP
 from gateway.config.values import Duration, FileRef, HostPort, Size, host_port, wrap_in_list
 from gateway.core.changes.served_table import Span
 from gateway.core.errors import Problem
@@ -36,7 +37,6 @@ _INTEGERS: Final = {
     "step": integers_of(7, is_signed=True),
     "bitstring": integers_of(32, is_signed=False),
 }
-DEFAULT_GROUP: Final = "all"  # name of the default group, used if none is configured
 _MEASUREMENTS: Final = frozenset({"normalized", "scaled", "float", "counter", "bitstring"})
 
 

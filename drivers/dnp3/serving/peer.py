@@ -177,15 +177,16 @@ class Master:
         """Attach the master to a connection."""
         self.line = line
         self.check_clock()
-        if line.host and not self._networks:
+        if line.host:
             self._start_for(line.host)
         for reporter in self._reporters.values():
             reporter.feed.online()
 
     def _start_for(self, host: str) -> None:
-        self.last_host = host
+        is_listed = bool(self._networks)
+        self.last_host = "" if is_listed else host
         # all classes have had the same addresses, and share the buffer
-        rewound = [reporter.feed.start_for(host) for reporter in self._reporters.values()]
+        rewound = [item.feed.start_for(host, is_listed=is_listed) for item in self._reporters.values()]
         if any(rewound):
             self.session.buffer.clear()
             for reporter in self._reporters.values():

@@ -107,7 +107,7 @@ class Group:
                 return False
             before.hand_over(f"replaced by {client.name}, another connection of {self.name}")
         self.started = client
-        if not self.networks and self.feed.start_for(client.host):
+        if self.feed.start_for(client.host, is_listed=bool(self.networks)):
             self.encoder.urgent.clear()
             self.encoder.other.clear()
         self.feed.online()

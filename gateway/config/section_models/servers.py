@@ -67,6 +67,9 @@ class ServerLink(Link):
         return (Span(station + space, int(at.removeprefix(space) or 0)),)
 
 
+DEFAULT_GROUP: Final = "all"  # the event consumer of a link that names none
+
+
 class EventServerLink(ServerLink):
     """Settings common to server links whose protocol has events that no client may miss.
 

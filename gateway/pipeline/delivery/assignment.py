@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from gateway.config.section_models.servers import DEFAULT_GROUP
 from gateway.core.changes.outline import identifying_ports
 from gateway.core.identity import IdentityEntry, match
 from gateway.pipeline.plan.consumers import Consumer
@@ -191,7 +192,10 @@ def _match_by_rules(
 
 
 def _corrected_rules(before: Assignment, now: Assignment) -> dict[str, str]:
-    """Return the successors of the rules with another topic, table or `uid`, or whose uplink is gone."""
+    """Return the successors of the rules with another topic, table or `uid`, or whose uplink is gone.
+
+    The first client group that replaces a server's unnamed one is its successor too.
+    """
     returned = [key for key in now.keys.values() if key in before.holders and before.holders[key].is_removed]
     previous = before.streams | _streams(before.holders, returned)
     removed = {name: rule for name, rule in previous.items() if now.successor(name) is None}
@@ -211,6 +215,10 @@ def _corrected_rules(before: Assignment, now: Assignment) -> dict[str, str]:
         return not (consumer.is_server or consumer.name in now.keys or is_renamed_with_uid)
 
     pairs = match(by_selection(removed), by_selection(added))
+    for name, rule in removed.items():
+        if rule.identity == DEFAULT_GROUP and before.holders[rule.key].consumer.is_server:
+            groups = [group for group, new in added.items() if new.key == rule.key]
+            pairs |= {name: groups[0]} if groups else {}
     taken = set(pairs.values())
     return pairs | match(
         [

@@ -112,6 +112,8 @@ def _outcomes(
         return
     if new.name != old.name:
         yield _Outcome(f"They follow it to its new name, {new.name.rpartition(' ')[2]}.", impact=Impact.NOTE)
+    if new.is_server and (heir := after.successors.get(item.name)):
+        yield _Outcome(f"They go to the client group {after.split(heir)[1]}.", impact=Impact.NOTE)
     if item.rule is None or item.match is None:
         return
     tags = {name: tag for name, tag in tags.items() if item.match.covers(*name.split("/", 1))}

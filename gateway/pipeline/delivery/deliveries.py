@@ -32,7 +32,7 @@ from gateway.pipeline.flow.outboxes.outbox import Outbox, Position
 from gateway.pipeline.flow.outboxes.spool import Spool
 from gateway.pipeline.flow.streams.stream import Stream
 from gateway.pipeline.journal.copies import Copies
-from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
+from gateway.pipeline.journal.cursor import NEW_ADDRESS, Cursor, OverflowPolicy
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.stats import CursorStats
 from gateway.pipeline.plan.consumers import BufferLimits
@@ -261,6 +261,8 @@ class Deliveries(MonitoredPart):
         cursor = self._journal.saved_cursor(name, lane=lane)
         if previous is None and not (cursor and cursor.waiting) and not self._stored.kind(name):
             return
+        if cursor is not None:
+            self._release_confirmed(lane, cursor)
         subscription, consumer = self._successor(name), self.consumers.assignment.consumer(name)
         columns: Mapping[Layout, tuple[int, ...]] = {}
         if subscription is None and consumer is not None and not consumer.is_server:
@@ -275,6 +277,14 @@ class Deliveries(MonitoredPart):
         left.cursor.is_configured = False
         if left.outbox.has_backlog:
             self._draining[name, lane] = left
+
+    def _release_confirmed(self, lane: Priority, cursor: Cursor) -> None:
+        """Finish a removed client group's records if they only wait for an address that may not exist."""
+        known = [position for host, position in cursor.confirmed_by.items() if host != NEW_ADDRESS]
+        if known and cursor.waiting and not cursor.has_waiting_after(min(known)):
+            self.ledger.detach(lane, cursor)
+            self.ledger.counts(cursor.name).delivered += cursor.waiting
+            cursor.acknowledge_all(min(known), 0)
 
     def _set_renaming(self) -> None:
         for item in self.every():
@@ -543,7 +553,8 @@ class Deliveries(MonitoredPart):
             age_ns, max_bytes = max(age_ns, saved.keep_ns), max(max_bytes, saved.max_bytes)
             full = saved.full if saved.full is OverflowPolicy.BLOCK else full
         self.ledger.set_expiry(name, lane, is_configured=is_keep_configured(buffer, lane))
-        return self._journal.cursor(
+        is_new = self._journal.saved_cursor(name, lane=lane) is None
+        cursor = self._journal.cursor(
             name,
             lane=lane,
             streams=frozenset({name}),
@@ -553,6 +564,9 @@ class Deliveries(MonitoredPart):
             # a server's clients have no sequence numbers to detect duplicates
             is_precise=subscription.rule is None,
         )
+        if is_new and name.startswith(SERVER_PREFIX):
+            cursor.confirmed_by[NEW_ADDRESS] = cursor.low
+        return cursor
 
     def _on_probation_end(self) -> None:
         for delivery in self._configured.values():

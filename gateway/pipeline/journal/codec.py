@@ -67,6 +67,7 @@ class SavedCursor(msgspec.Struct, array_like=True, frozen=True):
     thinned: int = 0
     thinned_after: Position = (0, 0)
     in_memory: tuple[tuple[str, int], ...] = ()  # evicted records without an outcome, by drop reason
+    confirmed_by: dict[str, Position] = {}
 
 
 class CursorsRecord(msgspec.Struct, array_like=True, frozen=True):

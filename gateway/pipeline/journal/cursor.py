@@ -14,6 +14,8 @@ from gateway.pipeline.journal.backlog import Backlog
 from gateway.pipeline.journal.codec import SavedCursor
 from gateway.pipeline.journal.losses import LossCause
 
+NEW_ADDRESS: Final = ""  # in `Cursor.confirmed_by`: any address that has not connected yet
+
 
 class OverflowPolicy(enum.Enum):
     """The action to take when a cursor's backlog reaches its limit."""
@@ -62,6 +64,8 @@ class Cursor:
         # An outbox may still deliver evicted records from memory. If it fails to, the next run counts them.
         self.in_memory: Iterable[DropReason] = ()
         self.lost_in_memory: tuple[tuple[str, int], ...] = ()  # of the previous run, until counted
+        # If several network addresses share the cursor: how far each has got, which may be beyond `low`.
+        self.confirmed_by: dict[str, Position] = {}
         self._acknowledged = Acknowledged(low, ranges, ranges_max=ranges_max)
         self._changed = changed
         self._on_loss = on_loss
@@ -133,6 +137,10 @@ class Cursor:
         """Return whether the record at `position` has been acknowledged and need not be sent."""
         return position in self._acknowledged
 
+    def has_waiting_after(self, position: Position) -> bool:
+        """Return False if no record after `position` is waiting."""
+        return bool(self.waiting) and self.backlog.slices[-1].upto > position
+
     def skip_to(self, position: Position) -> None:
         """Advance the low mark to `position`, because no record before it belongs to this cursor."""
         self._acknowledged.advance_to(position)
@@ -157,7 +165,7 @@ class Cursor:
             self._on_loss(self.name, cause, count, upto)
 
     def request_save(self) -> None:
-        """Have the cursor saved, because `in_memory` or `lost_in_memory` has changed."""
+        """Have the cursor saved, because `in_memory`, `lost_in_memory` or `confirmed_by` has changed."""
         self._changed()
 
     def saved_state(self) -> SavedCursor:
@@ -175,4 +183,5 @@ class Cursor:
             self.thinned,
             self.thinned_after,
             (*self.lost_in_memory, *Counter(reason.value for reason in self.in_memory).items()),
+            dict(self.confirmed_by),
         )

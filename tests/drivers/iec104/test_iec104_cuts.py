@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from drivers.iec104.server_link import DEFAULT_GROUP
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause
+from gateway.config.section_models.servers import DEFAULT_GROUP
 from gateway.pipeline.plan.subscriptions import consumer_name
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import ControlledSite, Master

@@ -3,20 +3,22 @@
 If the configuration does not list a group's addresses, a test client looks like the control centre. So an
 event stays queued until every known address has confirmed it. An address is forgotten while another one is
 connected, if it was replaced a day ago, or if the other one has been connected for a day longer in all.
+A new queue starts with `NEW_ADDRESS`, because its control centre may not have connected yet.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from gateway.core.health.accounting import DropReason, ReceiverKind
 from gateway.disk.record import Position
-from gateway.pipeline.delivery.deliveries import Deliveries, Delivery
+from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.stored_tables import ClientAddress
 from gateway.pipeline.flow.hub import Hub
@@ -24,6 +26,8 @@ from gateway.pipeline.flow.outboxes.deferred_cursor import DeferredCursor
 from gateway.pipeline.flow.outboxes.outbox import Outbox
 from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 from gateway.pipeline.flow.outboxes.server_feed import ServerFeed
+from gateway.pipeline.journal.cursor import NEW_ADDRESS
+from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
 _log = logging.getLogger("gateway.links")
 
@@ -39,6 +43,7 @@ class _Receiver(msgspec.Struct):
 
     host: str
     seconds: int = 0
+    connected_s: int = 0  # since its address was last stored
     deferred: dict[Outbox, DeferredCursor] = {}  # while other addresses need what it confirms
 
 
@@ -61,8 +66,11 @@ class ClientAddresses:
         self._receivers: Final[dict[str, _Receiver]] = {}  # by consumer name
 
     def attach(self, consumer: str, feed: ServerFeed) -> None:
-        """Watch the feed of a starting or continuing server."""
-        self._feeds[consumer] = feed
+        """Watch the feed of a starting or continuing server. It resumes for its last address."""
+        is_starting, self._feeds[consumer] = consumer not in self._feeds, feed
+        if is_starting and self._stored(consumer):  # a server may take events before a client connects
+            *others, last = self._stored(consumer)
+            self._receive(consumer, last, others)
         feed.on_start = partial(self._on_start, consumer)
 
     def detach(self, consumer: str) -> None:
@@ -73,20 +81,28 @@ class ClientAddresses:
         self._receivers.pop(consumer, None)
 
     def each_second(self) -> None:
-        """Count the hours of each address, and give a queue to the only address that remains."""
+        """Count the time of each address, and give a queue to the only address that remains."""
         for consumer, receiver in self._receivers.items():
-            receiver.seconds += 1
             is_connected = self._feeds[consumer].host == receiver.host
+            receiver.seconds += 1
+            receiver.connected_s += is_connected
             if not receiver.seconds % _HOUR_S:
                 clients = self._clients(consumer)
                 own = clients.pop(receiver.host)
-                own = replace(own, connected_hours=min(own.connected_hours + is_connected, _COUNTED_HOURS))
                 others = {
                     host: replace(other, kept_hours=min(other.kept_hours + 1, KEEP_HOURS))
                     for host, other in clients.items()
                 }
                 others = _awaited(others, own) if is_connected else others
-                self._store(consumer, {receiver.host: own, **others})
+                self._store(consumer, {**others, receiver.host: own})
+            cursors = [cursor.stored for cursor in receiver.deferred.values()]
+            # A guess must never fill the buffer, which would block the journal or count as a loss.
+            if NEW_ADDRESS in self._stored(consumer) and any(
+                c.lag_bytes > c.limit_bytes / 2 for c in cursors
+            ):
+                clients = self._clients(consumer)
+                del clients[NEW_ADDRESS]
+                self._store(consumer, clients)
             if receiver.deferred and len(self._stored(consumer)) == 1:
                 for outbox, cursor in list(receiver.deferred.items()):
                     if cursor.commit(outbox.waiting):
@@ -95,55 +111,74 @@ class ClientAddresses:
     def notices(self) -> Iterator[str]:
         """Yield a sentence for each queue that is kept for an address which is away."""
         for consumer, receiver in self._receivers.items():
-            if others := ", ".join(host for host in self._stored(consumer) if host != receiver.host):
+            if others := ", ".join(sorted(self._stored(consumer).keys() - {receiver.host, NEW_ADDRESS})):
                 server = " ".join(consumer.split(" ")[:2])
                 yield (
                     f"{server} keeps the events that {receiver.host} has confirmed for {others}, "
                     f"for {KEEP_HOURS} hours: if they are the same client, list them in the link"
                 )
 
-    def _on_start(self, consumer: str, host: str) -> bool:
+    def _on_start(self, consumer: str, host: str, is_listed: bool) -> bool:  # noqa: FBT001 - a callback
         """Prepare a feed for the client at `host`, and return whether it was rewound."""
-        before, feed = self._receivers.get(consumer), self._feeds[consumer]
-        if before is not None and before.host == host:
+        before = self._receivers.get(consumer)
+        cursors = [item.cursor for item in self._deliveries.for_consumer(consumer)]
+        if is_listed and before is None and not any(cursor.confirmed_by for cursor in cursors):
             return False
-        others = self._clients(consumer)
+        if not is_listed and before is not None and before.host == host:
+            return False
+        others = {} if is_listed else self._clients(consumer)
+        is_new = not others and all(NEW_ADDRESS in cursor.confirmed_by for cursor in cursors)
         own = replace(others.pop(host, ClientAddress()), kept_hours=0)
-        is_rewound = before is not None or bool(others or own.confirmed)
         for outbox, cursor in () if before is None else before.deferred.items():
             outbox.swap_cursor(cursor.stored)
-        if is_rewound := is_rewound and self._deliveries.rewind(consumer):
-            self._on_rewind(consumer, feed)
-        others = _awaited(others, own)
-        receiver = self._receivers[consumer] = _Receiver(host, 0 if before is None else before.seconds)
-        confirmed: dict[object, Position] = {}  # by outbox
-        for item in self._deliveries.for_consumer(consumer):
-            name = _cursor_key(item)
-            # A later position belongs to a journal that was replaced.
-            if item.cursor.low < (position := own.confirmed.get(name, _NOTHING)) <= self._hub.position:
-                confirmed[item.outbox] = position
-            if others:
-                shared = min(other.confirmed.get(name, _NOTHING) for other in others.values())
-                receiver.deferred[item.outbox] = DeferredCursor(item.cursor, shared)
-                item.outbox.swap_cursor(receiver.deferred[item.outbox])
-        feed.is_confirmed = partial(_is_confirmed, confirmed) if confirmed else None
-        self._store(consumer, {host: own if others else replace(own, confirmed={}), **others})
-        if others:
-            facts = {"group": consumer, "client": host, "kept_for": ", ".join(others)}
+        if is_rewound := before is not None and self._deliveries.rewind(consumer):
+            self._on_rewind(consumer, self._feeds[consumer])
+        if is_listed:  # the events wait for nobody else
+            self._receive(consumer, host, ())
+            del self._receivers[consumer]
+            self._store(consumer, {})
+            return is_rewound
+        others = {NEW_ADDRESS: ClientAddress()} if is_new else _awaited(others, own)
+        if len(known := [other for other in others if other != NEW_ADDRESS]) > _OTHERS:
+            briefest = min(reversed(known), key=lambda other: others[other].connected_s)
+            self._report_displaced(consumer, briefest)
+            del others[briefest]
+        self._receive(consumer, host, others)
+        self._store(consumer, {**others, host: own})
+        if known:
+            facts = {"group": consumer, "client": host, "kept_for": ", ".join(filter(None, others))}
             _log.info("a client has another address; its events also stay queued", extra=facts)
         return is_rewound
 
+    def _receive(self, consumer: str, host: str, others: Collection[str]) -> None:
+        """Let a feed skip what `host` has confirmed, and keep what the `others` have not."""
+        before = self._receivers.get(consumer)
+        receiver = self._receivers[consumer] = _Receiver(host, 0 if before is None else before.seconds)
+        confirmed: dict[object, Position] = {}  # by outbox
+        for item in self._deliveries.for_consumer(consumer):
+            if (position := item.cursor.confirmed_by.get(host, _NOTHING)) > item.cursor.low:
+                confirmed[item.outbox] = position
+            if others:
+                shared = min(item.cursor.confirmed_by.get(other, _NOTHING) for other in others)
+                receiver.deferred[item.outbox] = DeferredCursor(item.cursor, shared, host)
+                item.outbox.swap_cursor(receiver.deferred[item.outbox])
+        self._feeds[consumer].is_confirmed = partial(_is_confirmed, confirmed) if confirmed else None
+
+    def _report_displaced(self, consumer: str, host: str) -> None:
+        cursors = [item.cursor for item in self._deliveries.for_consumer(consumer)]
+        if any(cursor.has_waiting_after(cursor.confirmed_by.get(host, _NOTHING)) for cursor in cursors):
+            facts = {"group": consumer, "client": host, "remedy": "list the clients' addresses in the link"}
+            _log.warning("too many addresses have connected; events no longer wait for one", extra=facts)
+            name = f"{consumer.removeprefix(SERVER_PREFIX)} for {host}"
+            self._deliveries.ledger.losses.add(ReceiverKind.SERVER, name, DropReason.BUFFER_FULL, 0)
+
     def _clients(self, consumer: str) -> dict[str, ClientAddress]:
-        """Return the stored addresses, with the progress that the last receiver has made since."""
+        """Return the addresses, with the time for which the last receiver has been connected since."""
         clients, receiver = dict(self._stored(consumer)), self._receivers.get(consumer)
         if receiver is not None:
             own = clients.get(receiver.host, ClientAddress())
-            confirmed = {
-                _cursor_key(item): max(cursor.low, own.confirmed.get(_cursor_key(item), _NOTHING))
-                for item in self._deliveries.for_consumer(consumer)
-                if (cursor := receiver.deferred.get(item.outbox)) is not None
-            }
-            clients[receiver.host] = replace(own, confirmed=confirmed if len(clients) > 1 else {})
+            connected_s = min(own.connected_s + receiver.connected_s, _COUNTED_HOURS * _HOUR_S)
+            clients[receiver.host] = replace(own, connected_s=connected_s)
         return clients
 
     def _stored(self, consumer: str) -> Mapping[str, ClientAddress]:
@@ -151,20 +186,22 @@ class ClientAddresses:
 
     def _store(self, consumer: str, clients: dict[str, ClientAddress]) -> None:
         self._addresses.set_clients(self._deliveries.stream_of(consumer), clients)
+        if consumer in self._receivers:
+            self._receivers[consumer].connected_s = 0
+        for item in self._deliveries.for_consumer(consumer):
+            confirmed_by = {host: item.cursor.confirmed_by.get(host, _NOTHING) for host in clients}
+            if confirmed_by != item.cursor.confirmed_by:
+                item.cursor.confirmed_by = confirmed_by
+                item.cursor.request_save()
 
 
 def _awaited(others: Mapping[str, ClientAddress], connected: ClientAddress) -> dict[str, ClientAddress]:
     """Return the addresses for which the events that `connected` confirms stay queued."""
-    awaited = [
-        (host, other)
+    return {
+        host: other
         for host, other in others.items()
-        if other.kept_hours < KEEP_HOURS and connected.connected_hours < other.connected_hours + KEEP_HOURS
-    ]
-    return dict(sorted(awaited, key=lambda item: -item[1].connected_hours)[:_OTHERS])
-
-
-def _cursor_key(delivery: Delivery) -> str:
-    return f"{delivery.lane.name} {delivery.cursor.name}"
+        if other.kept_hours < KEEP_HOURS and connected.connected_s < other.connected_s + KEEP_HOURS * _HOUR_S
+    }
 
 
 def _is_confirmed(confirmed: Mapping[object, Position], entry: DeliveryEntry) -> bool:

@@ -40,9 +40,8 @@ class Period(msgspec.Struct, frozen=True):
 class ClientAddress(msgspec.Struct, frozen=True):
     """What is known of a network address for which a client group's events wait."""
 
-    connected_hours: int = 0
+    connected_s: int = 0
     kept_hours: int = 0  # since another address replaced it
-    confirmed: dict[str, Position] = {}  # by lane and cursor: how far it has got beyond the cursor
 
 
 class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,7 +55,7 @@ class StoredTables(msgspec.Struct, frozen=True, kw_only=True):
     confirmed: tuple[Reference, ...] = ()  # on probation: the references to which a rollback returns
     periods: tuple[Period, ...] = ()
     ordered_until: Position = (0, 0)  # as in `ServerFeed`
-    clients: dict[str, dict[str, ClientAddress]] = {}  # by stream and host
+    clients: dict[str, dict[str, ClientAddress]] = {}  # by stream and host; the newest host is last
 
     def table(self, digest: str) -> ServedTable:
         """Decode a table. An unknown one is empty."""

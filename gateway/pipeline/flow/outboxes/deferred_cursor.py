@@ -1,4 +1,4 @@
-"""A cursor that remembers acknowledgements only in memory, so that their records can be sent again."""
+"""A cursor that keeps acknowledgements apart from the stored one, so that their records can be sent again."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from gateway.pipeline.journal.cursor import Cursor
 class DeferredCursor:
     """Stands in for a stored cursor, which moves only up to `shared`. Implements the outbox's `Cursor`."""
 
-    def __init__(self, stored: Cursor, shared: Position) -> None:
+    def __init__(self, stored: Cursor, shared: Position, host: str) -> None:
+        self._host: Final = host
         self._shared: Final = shared  # no other receiver needs the records up to here
         self.stored: Final = stored
         self._acknowledged: Final = Acknowledged(stored.low, stored.ranges)
@@ -25,15 +26,21 @@ class DeferredCursor:
 
     def acknowledge(self, after: Position, upto: Position) -> None:
         """Remember that the record at `upto` is finished."""
-        self._acknowledged.add(after, upto)
+        self._add(after, upto)
         if upto <= self._shared:
             self.stored.acknowledge(after, upto)
 
     def skip(self, after: Position, upto: Position) -> None:
         """Remember that a range has no readable record."""
-        self._acknowledged.add(after, upto)
+        self._add(after, upto)
         if upto <= self._shared:
             self.stored.skip(after, upto)
+
+    def _add(self, after: Position, upto: Position) -> None:
+        self._acknowledged.add(after, upto)
+        if (low := self.low) > self.stored.confirmed_by.get(self._host, (0, 0)):
+            self.stored.confirmed_by[self._host] = low
+            self.stored.request_save()
 
     def is_acknowledged(self, position: Position) -> bool:
         """Return whether the record at `position` is finished or was evicted."""

@@ -96,7 +96,7 @@ class ServerFeed(DeliveryQueue):
         self.ordered_until: Position | None = None
         self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
         self.overflows = 0  # of the devices whose events it has
-        self.on_start: Callable[[str], bool] = lambda _host: False  # see `start_for`
+        self.on_start: Callable[[str, bool], bool] = lambda _host, _is_listed: False  # see `start_for`
         self.is_confirmed: Callable[[DeliveryEntry], bool] | None = None  # by the address from `start_for`
         self.find_unread: Callable[[], Mapping[str, Position]] | None = None  # see `record_response`
 
@@ -124,14 +124,14 @@ class ServerFeed(DeliveryQueue):
         states = self._first.replayed, self._second.replayed = create(), create()
         return states
 
-    def start_for(self, host: str) -> bool:
-        """Name the address of a client that the configuration does not list, before it gets any event.
+    def start_for(self, host: str, *, is_listed: bool) -> bool:
+        """Name a client's address, and whether the configuration lists it, before it gets any event.
 
         Return True if the records are read from the journal again. The server must then discard the entries
         that it has taken, without finishing them.
         """
         self.host = host
-        if not self.on_start(host):
+        if not self.on_start(host, is_listed):
             return False
         self._first.ahead = self._second.ahead = self._postponed = None
         for rows in (self._last, self._invalid_ns, self._hidden):
@@ -331,10 +331,11 @@ def _originals(copy: Batch, following: Batch) -> dict[int, list[Value]]:
 
 def _repeats(new: _Row, last: _Row) -> bool:
     """Return whether a row differs from the last one at most in its time. Copies have no native flags."""
+    flags = last[4] or 0
     return (
         new[2] == last[2]
         and q.of_value(new[3]) == q.of_value(last[3])
-        and new[4] in (None, last[4], last[4] and last[4] % (1 << NATIVE_STATE_BITS))
+        and new[4] in (None, flags, flags % (1 << NATIVE_STATE_BITS))
     )
 
 

@@ -93,6 +93,7 @@ class CursorTable:
         cursor.dropped, cursor.dropped_upto = saved_cursor.dropped, saved_cursor.dropped_upto
         cursor.thinned, cursor.thinned_after = saved_cursor.thinned, saved_cursor.thinned_after
         cursor.lost_in_memory = saved_cursor.in_memory
+        cursor.confirmed_by = dict(saved_cursor.confirmed_by)
         cursor.is_configured = False
 
     def index(self, stream: str) -> list[Cursor]:

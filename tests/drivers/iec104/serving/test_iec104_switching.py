@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from drivers.iec104.wire.asdu import Asdu
-from drivers.iec104.wire.elements import Quality
+from drivers.iec104.wire.elements import SELECT, Quality
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.command import Action, Operation, RejectionCause
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
@@ -20,6 +22,7 @@ from tests.drivers.iec104.bay import (
     ON,
     REJECTED,
     TAP,
+    Bay,
     play,
     position,
 )
@@ -34,6 +37,7 @@ def test_the_termination_follows_the_end_position_and_a_later_trip_is_spontaneou
         await bay.rest(7)
         assert bay.seen() == [CONFIRMED, (MOVING, 11)]
         await bay.move(OFF, cause=cause)
+        await bay.terminate()
         await bay.move(ON)
         assert bay.seen() == [(OFF, 11), DONE, (ON, 3)]
 
@@ -45,6 +49,7 @@ def test_a_trip_right_after_closing_is_spontaneous_also_for_a_centre_that_is_awa
         await bay.move(OFF)
         await bay.command(ON)
         await bay.move(MOVING, ON, MOVING, OFF)
+        await bay.terminate()
         events = [(OFF, 3), (MOVING, 11), (ON, 11), (MOVING, 3), (OFF, 3)]
         seen = bay.seen()
         assert [item for item in seen if item not in {CONFIRMED, DONE}] == events
@@ -84,6 +89,7 @@ def test_a_position_that_the_device_does_not_report_is_read_before_the_timeout(t
 def test_a_command_for_the_current_position_does_not_hide_a_trip(tmp_path):
     async def story(bay):
         await bay.command(ON)
+        await bay.terminate()
         await bay.move(OFF)
         assert bay.seen() == [CONFIRMED, DONE, (OFF, 3)]
 
@@ -123,10 +129,99 @@ def test_a_negative_termination_after_the_end_position_is_passed_on(tmp_path):
         assert bay.seen() == [CONFIRMED, (ON, 11), FAILED]
         await bay.command(OFF)
         await bay.move(OFF)
-        await bay.rest(2)
+        await bay.rest(4)
         assert bay.seen() == [CONFIRMED, (OFF, 11), DONE], "a missing termination fails nothing"
 
     play(tmp_path, story)
+
+
+def audited_failures(bay):
+    files = sorted((bay.site.state / "audit").glob("commands-*.jsonl"))
+    lines = [json.loads(line) for file in files for line in file.read_text().splitlines()]
+    return [(line["value"], line["outcome"]) for line in lines if line.get("step") == "termination"]
+
+
+@pytest.mark.parametrize("delay_s", [0, 2.6])
+@pytest.mark.parametrize("before", ["a start", "an edit", "a missing termination"])
+def test_the_first_negative_termination_is_passed_on_and_audited(tmp_path, before, delay_s):
+    async def story(bay):
+        if before == "a start":
+            await bay.move(OFF)
+        else:
+            await bay.command(OFF)
+            await bay.move(OFF)
+        if before == "an edit":
+            await bay.terminate()
+            bay.site.edit("driver: iec104, host:", "driver: iec104, t3: 30s, host:")
+            assert await bay.site.gateway._reloader.reload() == ()
+        await bay.rest(5)
+        bay.seen()
+        await bay.command(ON)
+        await bay.move(ON)
+        await bay.rest(delay_s)
+        await bay.terminate(negative=True)
+        assert bay.seen() == [CONFIRMED, (ON, 11), FAILED]
+        assert audited_failures(bay) == [(ON, "unknown")]
+
+    play(tmp_path, story)
+
+
+def test_a_negative_termination_that_is_too_late_for_the_centre_is_logged_and_audited(tmp_path, caplog):
+    async def story(bay):
+        await bay.command(OFF)
+        await bay.move(OFF)
+        await bay.rest(5)
+        assert audited_failures(bay) == []
+        await bay.terminate(negative=True)
+        assert bay.seen() == [CONFIRMED, (OFF, 11), DONE]
+        assert audited_failures(bay) == [(OFF, "unknown")]
+        assert "a command failed after its confirmation" in caplog.text
+
+    play(tmp_path, story)
+
+
+def test_a_missing_termination_does_not_delay_the_next_command(tmp_path):
+    async def story(bay):
+        for state in OFF, ON, OFF:
+            await bay.command(state)
+            await bay.move(state)
+        expected = [[CONFIRMED, (state, 11), DONE] for state in (OFF, ON, OFF)]
+        assert bay.seen() == [item for items in expected for item in items]
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("end", ["position", "timeout", "negative termination"])
+@pytest.mark.parametrize(("first", "second"), [(OFF, ON), (ON, OFF), (OFF, OFF)])
+def test_a_moving_switch_blocks_itself_for_every_centre(tmp_path, end, first, second):
+    def sent(bay):
+        return [
+            (*asdu.addresses, *asdu.columns[0]) for _, asdu in bay.site.station.asked if asdu.type_id == 46
+        ]
+
+    async def story(bay):
+        backup = Bay(bay.site, Master(bay.site, "10.0.0.6"))
+        await backup.master.start()
+        await bay.move(ON + OFF - first)
+        await bay.command(first)
+        await bay.move(MOVING)
+        for centre in bay, backup:
+            await centre.rest(1)
+            centre.seen()
+            await centre.command(second)
+            await centre.command(second | SELECT)
+            assert centre.seen() == [REJECTED, REJECTED]
+        assert sent(bay) == [(BREAKER, first)]
+        if end == "position":
+            await bay.move(first)
+        elif end == "timeout":
+            await bay.rest(5.5)
+        else:
+            await bay.terminate(negative=True)
+        await bay.command(second)
+        assert sent(bay) == [(BREAKER, first), (BREAKER, second)]
+
+    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
 
 
 def test_a_moving_switch_does_not_hold_back_a_trip(tmp_path):
@@ -166,6 +261,7 @@ def test_an_edit_of_the_station_repeats_no_position(tmp_path, edit):
     async def story(bay):
         await bay.command(OFF)
         await bay.move(OFF)
+        await bay.terminate()
         bay.seen()
         bay.site.station.values[1] = position(ISOLATOR, OFF)  # it moves during the reload
         bay.site.edit(*edit)
@@ -174,6 +270,22 @@ def test_an_edit_of_the_station_repeats_no_position(tmp_path, edit):
         assert [(asdu.addresses, asdu.columns[0]) for asdu in bay.master.inbox] == [((ISOLATOR,), (OFF,))]
 
     play(tmp_path, story)
+
+
+def test_a_tag_that_a_reload_has_served_is_not_repeated_after_an_edit_of_its_link(tmp_path):
+    served = "      rtu/isolator: {at: 4, type: double, write: true}\n"
+
+    async def story(bay):
+        for edit, events in [
+            (("      rtu/tap:", f"{served}      rtu/tap:"), [(ON, 3)]),
+            (("driver: iec104, host:", "driver: iec104, t3: 30s, host:"), []),
+        ]:
+            bay.site.edit(*edit)
+            assert await bay.site.gateway._reloader.reload() == ()
+            await bay.rest(5)
+            assert bay.seen(ISOLATOR) == events
+
+    play(tmp_path, story, (served, ""))
 
 
 def test_a_position_that_was_invalid_in_a_response_after_an_edit_is_sent_again(tmp_path):
@@ -192,19 +304,18 @@ def test_a_position_that_was_invalid_in_a_response_after_an_edit_is_sent_again(t
     play(tmp_path, story)
 
 
-def test_a_step_waits_for_the_termination_only_at_a_station_that_sends_one(tmp_path):
+def test_a_step_waits_for_the_termination_unless_the_last_two_had_none(tmp_path):
     async def story(bay):
-        await bay.command(2, TAP)
-        assert bay.seen(TAP) == [CONFIRMED, DONE]
-        await bay.terminate()
         await bay.command(2, TAP)
         await bay.rest(4)
         assert bay.seen(TAP) == [CONFIRMED]
         await bay.terminate(negative=True)
         assert bay.seen(TAP) == [FAILED]
-        await bay.command(2, TAP)
-        await bay.rest(10)
-        assert bay.seen(TAP) == [CONFIRMED, DONE], "a missing termination fails nothing"
+        for _ in range(2):
+            await bay.command(2, TAP)
+            assert bay.seen(TAP) == [CONFIRMED]
+            await bay.rest(10)
+            assert bay.seen(TAP) == [DONE], "a missing termination fails nothing"
         await bay.command(2, TAP)
         assert bay.seen(TAP) == [CONFIRMED, DONE]
 

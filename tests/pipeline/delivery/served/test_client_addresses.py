@@ -15,6 +15,7 @@ from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.parametrize("kind", ["iec104", "dnp3"])
 CENTRE, LAPTOP = "10.0.0.5", "10.0.0.9"
+MASTER = "master: {remote: 1, "
 
 
 async def visit(feeder, host, for_s=3):
@@ -31,9 +32,22 @@ async def change(feeder):
     await feeder.toggle()
 
 
+async def pass_first_day(feeder):
+    """Let the centre be connected until nothing is kept for an address that has never connected."""
+    with patch.object(client_addresses, "KEEP_HOURS", 1), patch.object(client_addresses, "_HOUR_S", 1):
+        await visit(feeder, CENTRE)
+
+
+def listing(kind):
+    key = f"clients: {{main: {CENTRE}}}" if kind == "iec104" else f"masters: {{{MASTER}allow: {CENTRE}}}}}"
+    return "listen: 10.0.0.1", f"listen: 10.0.0.1, {key}"
+
+
 def assert_settled(gateway):
     deliveries = gateway._ports.host(Deliveries)
     assert not any(item.cursor.waiting for item in deliveries.every() if item.kept.rule is None)
+    assert not deliveries.stranded.counts()
+    assert not deliveries.ledger.losses.current()
     for account in deliveries.ledger.accounts():
         assert account.accepted == account.delivered + account.waiting
 
@@ -42,7 +56,7 @@ def test_the_events_that_a_new_address_confirms_wait_for_the_previous_one(tmp_pa
     async def story():
         feeder = Feeder(tmp_path, kind, measurements=2)
         async with feeder.running() as gateway:
-            await visit(feeder, CENTRE)
+            await pass_first_day(feeder)
             await change(feeder)
             assert await visit(feeder, LAPTOP) == ([1, 0], [1, 2])
             await change(feeder)
@@ -102,7 +116,7 @@ def test_unconfirmed_events_of_a_new_address_keep_their_order(tmp_path, kind):
     async def story():
         feeder = Feeder(tmp_path, kind, measurements=50)
         async with feeder.running() as gateway:
-            await visit(feeder, CENTRE)
+            await pass_first_day(feeder)
             await feeder.measure(60)
             laptop = await feeder.connect(LAPTOP)
             await laptop.rest(2)
@@ -146,6 +160,87 @@ def test_a_new_address_takes_over_only_while_it_is_connected_after_a_day(tmp_pat
 
     with patch.object(client_addresses, "_HOUR_S", 1):
         run(story())
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_new_queue_keeps_its_events_for_a_centre_that_has_never_connected(tmp_path, kind, restarts):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with AsyncExitStack() as running:
+            await running.enter_async_context(feeder.running())
+            await change(feeder)
+            assert await visit(feeder, LAPTOP) == ([1, 0], [1, 2])
+            if restarts:
+                await running.aclose()
+                await running.enter_async_context(feeder.running())
+            assert 1 not in (await visit(feeder, LAPTOP))[0]
+            assert (await visit(feeder, CENTRE))[0][:2] == [1, 0]
+
+    run(story())
+
+
+def test_a_new_queue_does_not_fill_its_buffer_for_an_unknown_address(tmp_path, kind):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            await change(feeder)
+            await visit(feeder, CENTRE)
+            cursor = max((item.cursor for item in gateway._ports.host(Deliveries).every()), key=kept_bytes)
+            cursor.max_bytes = cursor.limit_bytes = int(1.5 * kept_bytes(cursor))
+            await asyncio.sleep(2)
+            assert not cursor.waiting
+
+    def kept_bytes(cursor):
+        return cursor.lag_bytes if cursor.name.startswith("server") else 0
+
+    run(story())
+
+
+@pytest.mark.parametrize("events_wait", [False, True])
+def test_the_address_with_the_shortest_time_is_displaced_and_its_loss_listed(tmp_path, kind, events_wait):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            await pass_first_day(feeder)
+            await visit(feeder, CENTRE, 30)
+            await visit(feeder, LAPTOP, 1)
+            if events_wait:
+                await change(feeder)
+            for number in range(10, 18):
+                await visit(feeder, f"10.0.0.{number}", 5)
+            losses = gateway._ports.host(Deliveries).ledger.losses.current()
+            assert {loss.name.split()[-1] for loss in losses} == ({LAPTOP} if events_wait else set())
+            assert await visit(feeder, CENTRE) == (([1, 0], [1, 2]) if events_wait else ([], []))
+
+    run(story())
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("events_wait", [False, True])
+def test_a_centre_that_becomes_listed_gets_exactly_its_waiting_events(tmp_path, kind, restarts, events_wait):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with AsyncExitStack() as running:
+            gateway = await running.enter_async_context(feeder.running())
+            await change(feeder)
+            await visit(feeder, CENTRE)
+            if events_wait:
+                await change(feeder)
+                await visit(feeder, LAPTOP)
+            feeder.edit(*listing(kind))
+            if restarts:
+                await running.aclose()
+                gateway = await running.enter_async_context(feeder.running())
+            else:
+                assert await gateway._reloader.reload() == ()
+            trips, values = await visit(feeder, CENTRE, 30)
+            assert trips.count(1) == events_wait
+            assert values[:2] == [3, 4] if events_wait else 1 not in values
+            await feeder.toggle()
+            assert (await visit(feeder, CENTRE))[0] == [1]
+            assert_settled(gateway)
+
+    run(story())
 
 
 def test_listed_addresses_share_their_events(tmp_path, kind):
