@@ -8,13 +8,15 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, BatchKind
-from gateway.core.quality import SPAN_START, STALE
+from gateway.core.clock import NS_PER_S
+from gateway.core.quality import SPAN_START, STALE, as_possible_repeat
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 _EVENT: Final = BatchKind.EVENT  # in Python 3.11, looking up a member of an enum is slow
 # Limit (Databases and HTTP): Different timestamps of one tag that an InfluxDB uplink remembers.
 # Beyond: An event that has an earlier one of them again replaces the stored value.
 TIMES_MAX: Final = 8
+_RUN_NS: Final = 10_000  # the offsets of one run after a crash
 
 
 class UsedTimes(NamedTuple):
@@ -36,6 +38,10 @@ class DistinctTimes:
     """
 
     def __init__(self) -> None:
+        self.has_whole_seconds = False  # an event has had a device time without a fraction
+        self.epoch_after_crash = 0  # this run's, if the last times of the previous run are unknown
+        self.crashes = 0  # of all earlier runs
+        self._first_ns: Final[dict[Hashable, int]] = {}  # by series: its first such time in that case
         self._last: Final[dict[Hashable, UsedTimes]] = {}
         self._newest_ns: Final[dict[tuple[str, str], int]] = {}  # by stream and device, of `_last`
         # By stream and device: the last events, if they share a time and an offset. `_last` may lack them.
@@ -117,10 +123,18 @@ class DistinctTimes:
                 (value, quality),
             )
 
+    def _pass_earlier_runs(self, series: Hashable) -> int:
+        """Raise the last offset of a series into a range that belongs to this run, and return it."""
+        used = self._last[series]
+        offset_ns = max(used.offsets_ns[0], _RUN_NS * (1 + self.crashes % 99))
+        self._last[series] = used._replace(offsets_ns=(offset_ns, *used.offsets_ns[1:]))
+        return offset_ns
+
     def _separate_rows(self, stream: str, batch: Batch) -> Batch:
         is_event = batch.kind is BatchKind.EVENT
         times: list[int | None] = []
         moved: list[int] = []  # rows that were moved from the gateway's time
+        repeats: set[int] = set()
         is_changed, newest_ns = False, self._newest_ns.get((stream, batch.layout.device), 0)
         for row, (point, value, quality, source_ns) in enumerate(batch.rows()):
             time_ns = batch.time_ns(source_ns)
@@ -131,6 +145,12 @@ class DistinctTimes:
             offset_ns = self.offset_ns(
                 series, time_ns, (value, quality), is_event=is_new, may_be_stored=is_old
             )
+            if is_new and source_ns is not None and not source_ns % NS_PER_S:
+                self.has_whole_seconds = True
+                if self.epoch_after_crash and source_ns <= self._first_ns.setdefault(series, source_ns):
+                    offset_ns = self._pass_earlier_runs(series)
+                    if batch.epoch != self.epoch_after_crash:  # it may be stored, with another offset
+                        repeats.add(row)
             times.append(time_ns + offset_ns if offset_ns else source_ns)
             if offset_ns:
                 is_changed = True
@@ -139,6 +159,12 @@ class DistinctTimes:
         self._newest_ns[stream, batch.layout.device] = newest_ns
         if not is_changed:
             return batch
+        if repeats:
+            qualities = enumerate(batch.quality_column())
+            marked = tuple(
+                as_possible_repeat(quality) if row in repeats else quality for row, quality in qualities
+            )
+            batch = msgspec.structs.replace(batch, quality=marked)
         given = batch.time_quality
         time_qualities = list(given) if isinstance(given, tuple) else [given] * len(times)
         for row in moved:

@@ -35,13 +35,14 @@ uplink:
   equal timestamps across a restart, or with another time between them: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_equal_times_are_kept_across_a_restart_and_with_another_time_between, tests/uplink/influx/test_distinct_times.py]}
   50,000 values a second at a server that confirms once a second: {status: done, proof: [tests/simulation/gateway/test_slow_confirmations.py]}
   check warns of the limits of InfluxDB 3: {status: done, proof: [tests/uplink/http/test_http_config.py::test_check_warns_of_the_limits_of_influxdb_3]}
-  equal timestamps across a crash:
+  equal timestamps in whole seconds across a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
+  other equal timestamps across a crash:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if the gateway crashed or lost power between them, or if eight other timestamps came between them. This affects devices with coarse timestamps."
-    remedy: "Have the device send finer timestamps, or store such events in PostgreSQL."
-    why: "only a stop saves the last times, because a write for each batch would wear out a memory card"
+    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if eight other timestamps came between them. So it does if the gateway crashed between them, unless they are events with a time in whole seconds."
+    remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
+    why: "only a stop saves the last times, and an offset for every value would make each redelivery a second point"
   shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}
   lines that VictoriaMetrics drops for its series limits or relabeling:
     status: exempt

@@ -166,6 +166,8 @@ class InfluxSink(PostingSink[Lines]):
 
     async def send(self, rows: Sequence[Row[Lines]]) -> Sequence[RowRejection[Lines]]:
         """Write the rows. A current state whose time is beyond the retention gets the gateway's time."""
+        if self._times_file is not None and self._times.has_whole_seconds:
+            await self._times_file.mark_outdated()
         try:
             rejections = await self._send(rows)
         except BatchRejectedError as error:  # the engine divides the batch until one row remains

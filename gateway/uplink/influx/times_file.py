@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Container
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -23,24 +24,27 @@ class _Contents(msgspec.Struct, frozen=True):
     version: int = 1
     times: list[tuple[tuple[str, str, str], UsedTimes]] = []
     heartbeats: list[tuple[tuple[str, str], dict[str, Heartbeat]]] = []
+    is_outdated: bool = False  # events with times in whole seconds were written later
+    crashes: int = 0
 
 
 class TimesFile:
     """The times as they were after the last stored batch, since later records are encoded again.
 
-    Only the gateway's stop writes the file. A write for each batch would wear out a memory card.
+    Only the gateway's stop writes them. A write for each batch would wear out a memory card.
     """
 
     def __init__(self, uplink: str, ports: UplinkPorts) -> None:
         self._uplink: Final = uplink
-        self._run_in_thread: Final = ports.run_in_thread
         self._file: Final = StateFile(
             AtomicFile(ports.filesystem, ports.state / WRITTEN_TIMES / (ports.key or uplink)),
             as_json(_Contents),
             consequence="a value may replace one with the same timestamp after a restart",
             empty=_Contents(),
         )
-        self._is_restored = False
+        self._ports: Final = ports
+        self._is_restored = self._is_outdated = False
+        self._crashes = 0
         self._stored: tuple[DistinctTimes, TagHeartbeats] | None = None
 
     async def restore(self, times: DistinctTimes, heartbeats: Heartbeats, streams: Container[str]) -> None:
@@ -49,13 +53,24 @@ class TimesFile:
             return
         loaded = None
         try:
-            loaded = await self._run_in_thread(self._file.load)
+            loaded = await self._ports.run_in_thread(self._file.load)
         except StorageError as error:
             _log.error("cannot read the written times", extra={"uplink": self._uplink, "reason": str(error)})
         contents = loaded or _Contents()
         times.resume({key: used for key, used in contents.times if key[0] in streams})
         heartbeats.resume({key: tags for key, tags in contents.heartbeats if key[0] in streams})
+        times.crashes = self._crashes = contents.crashes + contents.is_outdated
+        if contents.is_outdated:
+            times.epoch_after_crash = self._ports.position()[0]
         self._is_restored = True
+
+    async def mark_outdated(self) -> None:
+        """Let the next run know if this one crashes. Call it before events with coarse times are sent."""
+        if not self._is_outdated:
+            await self._ports.run_in_thread(
+                partial(self._file.save, _Contents(is_outdated=True, crashes=self._crashes))
+            )
+            self._is_outdated = True
 
     def note_stored(self, times: DistinctTimes, heartbeats: Heartbeats) -> None:
         """Record that the server has stored every record that these have seen."""
@@ -69,4 +84,6 @@ class TimesFile:
                 (key, used if isinstance(used.content, str) else used._replace(content=repr(used.content)))
                 for key, used in times.snapshot().items()
             ]
-            self._file.stage(_Contents(times=texts, heartbeats=list(heartbeats.items())))
+            self._file.stage(
+                _Contents(times=texts, heartbeats=list(heartbeats.items()), crashes=self._crashes)
+            )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import struct
 from contextlib import closing, suppress
 from functools import partial
@@ -64,6 +65,54 @@ def test_a_paced_value_is_retained_after_a_crash(tmp_path, monkeypatch):
             assert json.loads(site.broker.retained["code"])["v"] == 17
             await site.restart("kill")
             assert json.loads(site.broker.retained["code"])["v"] == 18
+
+    run(story())
+
+
+@pytest.mark.parametrize("is_away", [False, True], ids=["delivered", "backlog"])
+def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_away):
+    device = {
+        "link": "line",
+        "stale_after": "never",
+        "time": "at",
+        "tags": {"code": {"at": "code", "type": "int"}},
+    }
+    config = {
+        "links": {"line": {"driver": "text", "host": "127.0.0.1:4001"}},
+        "devices": {"scanner": device},
+        "uplinks": {"db": {"kind": "influx", "url": "http://127.0.0.1:8086", "database": "p"}},
+        "publish": [{"uplink": "db"}],
+    }
+    points, database = {}, {"status": b"204 No Content"}
+
+    async def serve_database(reader, writer):
+        with closing(writer), suppress(EOFError, OSError):
+            while True:
+                length = re.search(rb"(?i)content-length: (\d+)", await reader.readuntil(b"\r\n\r\n"))
+                body = await reader.readexactly(int(length[1]) if length else 0)
+                for code, rest, time_ns in re.findall(rb"code=(\d+)i(.*) (\d+)", body):
+                    if database["status"].startswith(b"204"):
+                        points[int(time_ns)] = int(code), b"possible-repeat" in rest
+                writer.write(b"HTTP/1.1 %b\r\nContent-Length: 0\r\n\r\n" % database["status"])
+
+    async def story():
+        scanner = LineDevice()
+        async with SmallSite(tmp_path, config).running({4001: scanner.serve, 8086: serve_database}) as site:
+            time_s = site.machine.clock.wall_ns() // 10**9
+            await scanner.send(json.dumps({"code": 1, "at": time_s}), wait_s=90)
+            for code in (2, 3):
+                database["status"] = b"503 Away" if is_away else b"204 No Content"
+                if not is_away:
+                    await site.restart("kill")
+                await scanner.send(json.dumps({"code": code, "at": time_s}), wait_s=90)
+                await site.machine.kill()
+                database["status"] = b"204 No Content"
+                await site.machine.start()
+                await asyncio.sleep(90)
+            await scanner.send(json.dumps({"code": 4, "at": time_s + 1}))
+            await scanner.send(json.dumps({"code": 5, "at": time_s + 2}), wait_s=5)
+        assert [points[at] for at in sorted(points)] == [(n, is_away and n in {2, 3}) for n in range(1, 6)]
+        assert (min(points), max(points)) == (time_s * 10**9, (time_s + 2) * 10**9)
 
     run(story())
 
