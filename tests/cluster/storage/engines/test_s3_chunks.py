@@ -82,7 +82,7 @@ def test_touching_an_old_chunk_prevents_its_removal(gateway: Callable[..., S3Chu
 
 def test_corruption_wrong_secret_and_unreachable_store_are_reported(gateway: Callable[..., S3Chunks]) -> None:
     chunks, digest = gateway(), digest_of(b"chunk")
-    chunks.keep(digest, b"other bytes")
+    chunks._bucket.put(chunks._name_for_today(digest), b"other bytes")
     with pytest.raises(DamagedChunkError):
         chunks.read(digest)
     for settings, message in (
