@@ -7,7 +7,7 @@ figures:
   a tag sees only whole scans: {status: done, proof: [tests/pipeline/flow/calculated/test_instant_model.py]}
   events of several devices with the same time are one instant:
     status: done
-    proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py]
+    proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py, tests/simulation/gateway/test_summed_messages.py]
   events with the same time are one instant in any order of arrival:
     status: exempt
     risk: wrong
