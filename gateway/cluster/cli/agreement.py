@@ -90,20 +90,20 @@ def give_back(keys: str, state: Path | None) -> None:
     echo(change_leader(keys, "give-back", state, lambda _: False))
 
 
-@click.command(short_help="Reapply a write that a former leader set aside.")
+@click.command(short_help="Reapply a write that was set aside.")
 @click.argument("key", required=False)
 @click.option("--all", "is_all", is_flag=True, help="Recover every key that is set aside at this site.")
 @_STATE
 def recover(key: str | None, state: Path | None, *, is_all: bool) -> None:
     """Reapply the set-aside write for KEY.
 
-    The write goes through the current leading site and replaces the key's value. Run this at the site where
+    The write replaces the key's value, through the leading site if there is one. Run this at the site where
     `gateway cluster leads` lists the key.
     """
     _resolve_set_aside("recover", key, state, is_all=is_all)
 
 
-@click.command(short_help="Discard a write that a former leader set aside.")
+@click.command(short_help="Discard a write that was set aside.")
 @click.argument("key", required=False)
 @click.option("--all", "is_all", is_flag=True, help="Dismiss every key that is set aside at this site.")
 @_STATE
@@ -202,13 +202,8 @@ def _set_aside_line(write: SetAsideView) -> str:
     labels = ", ".join(f"{name}={value}" for name, value in write.labels.items())
     description += f" ({labels})" if labels else ""
     if not write.site:
-        return (
-            f"! {write.key} is set aside: {description} was copied here, and the leading site no "
-            "longer has it"
-        )
-    return (
-        f"! {write.key} is set aside: {write.site} wrote {description}, which the leading site never received"
-    )
+        return f"! {write.key} is set aside: {description} was only in a backup or an old copy"
+    return f"! {write.key} is set aside: {write.site} wrote {description}, which other sites may lack"
 
 
 def resolve_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:

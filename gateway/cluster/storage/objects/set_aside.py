@@ -1,4 +1,4 @@
-"""Set-aside writes: those that lost to the leading site's version of a key.
+"""Set-aside writes: those that lost to the leading site's version of a key, or that a restore left in doubt.
 
 They are kept until recovered or dismissed.
 """
@@ -23,12 +23,12 @@ _FILES: Final = INTERNAL_PREFIX + b"sites/agreement/aside-files/"
 
 
 class SetAside(msgspec.Struct, frozen=True, array_like=True):
-    """A write that lost to the leading site's version of its key."""
+    """A write that was replaced, although the other sites may never have had it."""
 
     key: bytes
     value: bytes | None  # None for a deletion
     details: bytes = b""  # labels, and the manifest of an object
-    site: str = ""  # the site that wrote it; empty if the first 0.2.0 copied it here
+    site: str = ""  # the site that wrote it; empty if only a backup or an old copy had it
     since_ms: int = 0  # when it was set aside; 0 if unknown
 
     def decoded_details(self) -> Details:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import gc
 import logging
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
-from tests.cluster.storage.sites import combination_simulation, lag_simulation
+from tests.cluster.storage.sites import combination_simulation, lag_simulation, restores_simulation
 from tests.cluster.storage.sites.agreement import all_or_none_simulation, leading, waiting
 from tests.cluster.storage.sites.changes_simulation import try_seed
 
@@ -39,22 +39,9 @@ def _agreement(seed: int) -> str | None:
 TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {
     "changes": _changes,
     "lag": _lag,
+    "restores": restores_simulation.try_seed,
     "agreement": _agreement,
     "combinations": combination_simulation.try_seed,
-}
-
-
-class ExpectedFailure(NamedTuple):
-    """A recorded defect that a seed meets. As with a strict xfail, the seed must fail."""
-
-    invariant: str
-    entry: str
-
-
-EXPECTED_FAILURES: Final = {
-    ("changes", 202946086): ExpectedFailure(
-        "only_deletions_delete", "a restore never brings back a deleted key"
-    ),
 }
 
 
@@ -66,13 +53,5 @@ def prepare() -> None:
 
 
 def try_sites(seed: int, *, trial: str) -> str | None:
-    """Run one seed and return the violation, or None if all invariants hold or it fails as expected."""
-    failure = TRIALS[trial](seed)
-    if (expected := EXPECTED_FAILURES.get((trial, seed))) is None:
-        return failure
-    if failure is None:
-        return f"seed {seed} passes: remove it from EXPECTED_FAILURES"
-    if expected.invariant not in failure:
-        return failure
-    print(f"simulate: seed {seed} fails as expected; quality.yaml: {expected.entry}", flush=True)
-    return None
+    """Run one seed and return the violation, or None if all invariants hold."""
+    return TRIALS[trial](seed)

@@ -49,6 +49,7 @@ class LeaderArbiter(Arbiter):
         self._stream: Final = stream
         self._own: Final = own
         self._clock: Final = clock
+        self._undated: Final[dict[bytes, int]] = {}  # the numbers of the writes found at this agent's start
 
     def stamp(self, change: LocalChange) -> Version:
         """Return the version for a local change, with its leadership epoch. See `Arbiter.stamp`."""
@@ -57,7 +58,9 @@ class LeaderArbiter(Arbiter):
         if lead.site == self._own:
             epoch = lead.epoch
             if not self._leads.is_loaded:
-                return self._stamp_undated(change, change.before, epoch, change.revision)
+                version = self._stamp_undated(change, change.before, epoch, change.revision)
+                self._undated[change.key] = version.last.number
+                return version
         elif self._copy.get(FOLLOWED + match) is not None:
             return self._stamp_undated(
                 change, Version(), COPIED_EPOCH, self._leads.standing(rule).unversioned_upto
@@ -91,8 +94,11 @@ class LeaderArbiter(Arbiter):
         if is_different and not self._admits(rule, arrival):
             return Merged(self._overruling(rule, local, remote.version), send_back=True)
         if has_seen_local and not has_seen_remote:
-            return Merged(remote)
-        if local.version.paths and _rank(local) >= _rank(remote):
+            name = self._own + OLD  # only a run that a restore has lost can have used a higher number
+            number = self._undated.get(arrival.key) if local.version.paths else None
+            if not number or local.version.last.number != number or remote.version.seen.get(name) == number:
+                return Merged(remote)
+        elif local.version.paths and _rank(local) >= _rank(remote):
             return Merged(local, send_back=is_different)
         if not is_different or not self._is_worth_keeping(rule, local, remote):
             return Merged(remote)

@@ -65,9 +65,9 @@ class SetAsideWrites:
         if names := sorted({format_key(write.key) for _, write in islice(self._iter_writes(), NAMED_MAX)}):
             count = self._count()
             subject = (
-                "a write that the leading site does not have is"
+                "a write that the other sites do not have is"
                 if count == 1
-                else (f"{count} writes that the leading site does not have are")
+                else (f"{count} writes that the other sites do not have are")
             )
             more = ", …" if count > NAMED_MAX else ""
             yield f"{subject} set aside ({', '.join(names)}{more}): see `gateway cluster leads`"

@@ -16,6 +16,7 @@ from gateway.cluster.storage.sites.changes.comparison import Compare
 from gateway.cluster.storage.sites.changes.conflicts import Conflicts, PreferYours
 from gateway.cluster.storage.sites.changes.copies import LocalCopies
 from gateway.cluster.storage.sites.changes.files import FileStore, KeepFilePiece
+from gateway.cluster.storage.sites.changes.forgotten import AskVersions, ForgottenDeletions
 from gateway.cluster.storage.sites.changes.messages import Changed, Greet
 from gateway.cluster.storage.sites.changes.receiver import Receiver
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder
@@ -80,8 +81,15 @@ class Changes:
             clock=clock,
             is_known=self._is_known_everywhere,
         )
+        self._forgotten: Final = ForgottenDeletions(lines, self._keeper)
         self._receiver: Final = Receiver(
-            store, lines, self._keeper, self._rules, clock=clock, on_peer_changed=self._restart_handshake
+            store,
+            lines,
+            self._keeper,
+            self._rules,
+            clock=clock,
+            forgotten=self._forgotten,
+            on_peer_changed=self._restart_handshake,
         )
         self._senders: Final[dict[str, SiteSender]] = {}
         self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files, needs)
@@ -98,6 +106,8 @@ class Changes:
             self._senders,
             clock=clock,
             chunks=self._chunks,
+            forgotten=self._forgotten,
+            progress_of=self._receiver.progress_of,
             removals_kept=removals_kept,
         )
         self._retirement: Final = Retirement(lines, self._keeper, self._rules, self._senders)
@@ -124,6 +134,7 @@ class Changes:
             PreferYours: self._conflicts.handle_prefer_yours,
             ShareRetired: self._keeper.retired.handle_share,
             AskRetiredSeen: self._retirement.handle_ask,
+            AskVersions: self._forgotten.handle_ask,
             Holds: self._source.holds,
             Fetch: self._source.fetch,
         }
@@ -192,6 +203,7 @@ class Changes:
                 clock=self._clock,
                 send_policy=self._send_policy,
                 chunks=self._chunks,
+                forgotten=self._forgotten,
                 streams=acknowledged_positions(self._store, site),
             )
         self._receiver.ready.set()

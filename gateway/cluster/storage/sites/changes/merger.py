@@ -14,11 +14,12 @@ import msgspec
 from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.storage import conflicting_values
+from gateway.cluster.storage.objects.set_aside import SetAside, set_aside_operations
 from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
 from gateway.cluster.storage.sites.changes.messages import SentKey, Unit
 from gateway.cluster.storage.sites.changes.recorder import SETS_MAX, ChangeRecorder
-from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of
+from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of, site_of
 from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
 from gateway.cluster.storage.sites.changes.stuck import blocked_reason
 from gateway.cluster.storage.sites.changes.transactions import Pending
@@ -170,7 +171,7 @@ class Merger:
         has_time = rule.both_changed == versions.NEWEST and self._are_clocks_reliable(site, sent.version)
         if rule.kind == PLAIN and rule.both_changed != versions.ASK:
             self._check_age(site, local.version, sent.version)
-        retired = record_keeper.retired.read()
+        retired, unaligned = record_keeper.retired.read(), (local, Side(sent.version, sent.content))
         local_version, remote_version = vectors.align(local.version, sent.version, retired)
         local, remote = Side(local_version, local.content), Side(remote_version, sent.content)
         arrival = Arrival(
@@ -185,6 +186,7 @@ class Merger:
             merged = arbiter.merge(msgspec.structs.replace(arrival, mine=Side(rewritten, local.content)))
         side = Side(vectors.trim(merged.side.version, retired), merged.side.content)
         also = (*merged.also, *self._keep_conflicting_value(key, side, sent.content))
+        also += self._keep_unseen_write(key, side, *unaligned)
         merged = msgspec.structs.replace(merged, side=side, also=also)
         content, is_new = merged.side.content, merged.side.content != local.content
         is_same = record is not None and merged.side.version == record.version
@@ -219,6 +221,16 @@ class Merger:
             for change in merged.version.changes
         )
         return conflicting_values.store_operations(key, received) if is_missing else ()
+
+    def _keep_unseen_write(self, key: bytes, merged: Side, local: Side, remote: Side) -> tuple[Put, ...]:
+        """Return the operations that set a write aside if it lost to a version that may not have seen it."""
+        for side, other in ((local, remote), (remote, local)):
+            if side.content != merged.content and vectors.is_wrongly_covered(side.version, other.version):
+                content, site = side.content, site_of(side.version.last.site)
+                return set_aside_operations(
+                    SetAside(key, content.value, content.details, site, self._now_ms())
+                )
+        return ()
 
     def _is_private(self, key: bytes, rule: KeyRule) -> bool:
         """Return whether a key holds a value that was written at this site and must not leave it."""

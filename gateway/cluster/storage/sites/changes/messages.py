@@ -51,6 +51,7 @@ class HandshakeResponse(msgspec.Struct, frozen=True, array_like=True):
     shared: tuple[RuleSummary, ...] = ()  # all its rules, in order
     retired: bytes = b""  # digest of its list of retired origins
     run: str = ""  # the responder's run
+    forgotten: dict[bytes, int] = {}  # as `ForgottenDeletions.times`
 
 
 class Greet(SiteRequest, frozen=True, array_like=True):
@@ -61,6 +62,7 @@ class Greet(SiteRequest, frozen=True, array_like=True):
     run: str
     rules: bytes  # digest of its rules
     level: int = LEVEL
+    has_forgotten: bool = False  # it has purged records of deletions
 
 
 class ApplyResult(enum.Enum):

@@ -15,6 +15,7 @@ import msgspec
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.comparison import Compare, CompareResponse, VersionHashes
+from gateway.cluster.storage.sites.changes.forgotten import ForgottenDeletions
 from gateway.cluster.storage.sites.changes.merger import Merger
 from gateway.cluster.storage.sites.changes.messages import (
     ApplyResult,
@@ -55,6 +56,7 @@ class Receiver:
         rules: KeyRules,
         *,
         clock: Clock,
+        forgotten: ForgottenDeletions,
         on_peer_changed: Callable[[str], None],
     ) -> None:
         """Create the receiver.
@@ -63,6 +65,8 @@ class Receiver:
         """
         self._on_peer_changed: Final = on_peer_changed
         self._store: Final = store
+        self._forgotten: Final = forgotten
+        self._forgetful: Final[set[str]] = set()  # the sites that have purged records of deletions
         self.merger: Final = Merger(lines, record_keeper, rules, clock=clock)
         self._keeper: Final = record_keeper
         self._rules: Final = rules
@@ -107,6 +111,8 @@ class Receiver:
         """Handle the handshake of another site's agent that is new or has reconnected."""
         self._check_origin(site, greet.origin)
         await self.ready.wait()
+        if greet.has_forgotten:
+            self._forgetful.add(site)
         async with self._keeper.lock:
             progress = self.progress_of(site)
             rules = self._rules.digest + greet.rules
@@ -137,6 +143,7 @@ class Receiver:
                 shared,
                 self._keeper.retired.digest(),
                 self._keeper.run,
+                self._forgotten.times(),
             )
 
     async def handle_changes(self, site: str, changed: Changed) -> Received:
@@ -144,6 +151,8 @@ class Receiver:
         self._check_origin(site, changed.origin)
         await self.ready.wait()
         units = decode_units(changed)
+        if site in self._forgetful:  # a key that it has deleted and written anew must not merge with a backup
+            await self._forgotten.is_checked[site].wait()
         for _ in range(TRIES_MAX):
             async with self._keeper.lock:
                 progress = self.progress_of(site)

@@ -212,7 +212,7 @@ class ChangeRecorder:
                     del records[key]  # already verified by `_fill_table`
                 elif self._rules.replicated_rule(key):
                     groups.setdefault(item.changed, []).append(key)
-            # which keys were deleted together is unknown, so group them as they were written
+            # keys that were written together stay together
             before: dict[int, list[bytes]] = {}
             for key, record in records.items():
                 for number in record.sets or (record.place,):
@@ -220,7 +220,8 @@ class ChangeRecorder:
             written = [groups[revision] for revision in sorted(groups)]
             if not self._is_loaded:
                 self._stamper.begin_startup(self.origin, self.identity.runs[self.run])
-            await self._record_groups([*before.values(), *written])
+            missing = [key for key, old in records.items() if not old.is_removed and copy.get(key) is None]
+            await self._record_groups([*before.values(), *self._stamper.deletion_groups(missing), *written])
             self._stamper.end_startup()
             self._is_loaded = True
 

@@ -19,6 +19,7 @@ from gateway.cluster.storage.sites.changes.records import (
     site_of,
 )
 from gateway.cluster.storage.sites.changes.rules import PLAIN
+from gateway.cluster.storage.sites.changes.transactions import DELETIONS_AT_ONCE
 from gateway.cluster.storage.sites.changes.versioning.origins import Origins
 from gateway.cluster.storage.sites.changes.versioning.versions import with_revision
 from gateway.cluster.wire.changes import Change
@@ -43,6 +44,16 @@ class Stamper:
         self._deleted_at = {
             change.key: change.revision for change in copy.retained_changes() if change.item is None
         }
+
+    def deletion_groups(self, missing: Sequence[bytes]) -> list[list[bytes]]:
+        """During startup, group missing keys by the transaction that deleted them.
+
+        Those whose transaction the store no longer has form one group, if one transaction can apply it.
+        """
+        groups: dict[int, list[bytes]] = {}
+        for key in missing:
+            groups.setdefault((self._deleted_at or {}).get(key, 0), []).append(key)
+        return [keys for revision, keys in groups.items() if revision or len(keys) <= DELETIONS_AT_ONCE]
 
     def end_startup(self) -> None:
         """Treat further deletions as new."""

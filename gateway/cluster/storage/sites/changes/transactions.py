@@ -23,6 +23,7 @@ from gateway.cluster.wire.commands import (
 from gateway.core.errors import GatewayError
 
 OPERATIONS_AT_ONCE: Final = OPERATIONS_MAX - 2  # leaves room for the stream position
+DELETIONS_AT_ONCE: Final = OPERATIONS_AT_ONCE // 3  # each changes a key, its details and its record
 CHECKS_AT_ONCE: Final = OPERATIONS_MAX // 2  # leaves room for the checks that `AgentStore` adds
 BYTES_AT_ONCE: Final = VALUE_BYTES_MAX - (64 << 10)
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
@@ -14,8 +14,9 @@ import msgspec
 from gateway.cluster.storage import conflicting_values
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
+from gateway.cluster.storage.sites.changes.forgotten import ForgottenDeletions
 from gateway.cluster.storage.sites.changes.recorder import STEP, ChangeRecorder
-from gateway.cluster.storage.sites.changes.records import ACKNOWLEDGED, RECORDS
+from gateway.cluster.storage.sites.changes.records import ACKNOWLEDGED, RECORDS, ReceivedProgress
 from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import STREAMS, ChangeEntry, stream_of
@@ -51,6 +52,8 @@ class Upkeep:
         *,
         clock: Clock,
         chunks: ChunkExchange | None,
+        forgotten: ForgottenDeletions,
+        progress_of: Callable[[str], ReceivedProgress],
         removals_kept: int = REMOVALS_KEPT,
     ) -> None:
         self._store: Final = store
@@ -60,6 +63,8 @@ class Upkeep:
         self._clock: Final = clock
         self._removals_kept: Final = removals_kept
         self._chunks: Final = chunks
+        self._forgotten: Final = forgotten
+        self._progress_of: Final = progress_of
         self._is_content_checked = False
 
     async def run(self) -> None:
@@ -68,6 +73,7 @@ class Upkeep:
             await asyncio.sleep(INTERVAL_S)
             try:
                 await self._save_positions()
+                await self._adopt_forgotten()
                 await self._purge_removals()
                 await self._purge_obsolete()
                 await self._check_content()
@@ -100,6 +106,15 @@ class Upkeep:
                     [Put(ACKNOWLEDGED + site.encode(), msgspec.msgpack.encode(positions))]
                 )
 
+    async def _adopt_forgotten(self) -> None:
+        """A site that has received all keys of another also lacks the deletions that the other has purged."""
+        for site, sender in self._senders.items():
+            progress = self._progress_of(site)
+            if sender.is_compared and len(progress.streams) == len(STREAMS) and not progress.gaps:
+                times = [pair for pair in sender.handshake.forgotten.items() if sender.rule_for(pair[0])]
+                if operations := self._forgotten.raise_operations(times):
+                    await self._store.change(operations)
+
     async def _purge_removals(self) -> None:
         async with self._keeper.lock:
             table = self._keeper.table
@@ -109,14 +124,16 @@ class Upkeep:
                 return
             oldest_ms = self._clock.wall_ns() // 1_000_000 - REMOVALS_KEPT_MS
             removed.sort(key=lambda item: item[1].record.place)
-            keys = [
-                key
+            purged = [
+                (key, entry)
                 for key, entry in removed[:count]
                 if entry.record.place < oldest_ms and self._is_known_everywhere(key, entry)
             ][:OPERATIONS_AT_ONCE]
-            if keys:
-                await self._store.change([Delete(RECORDS + key) for key in keys])
-            for key in keys:
+            if purged:
+                times = [(key, entry.record.version.last.number) for key, entry in purged]
+                deletions = [Delete(RECORDS + key) for key, _ in purged]
+                await self._store.change([*self._forgotten.raise_operations(times), *deletions])
+            for key, _ in purged:
                 table.remove(key)
 
     async def _purge_obsolete(self) -> None:
@@ -141,13 +158,15 @@ class Upkeep:
     def _is_known_everywhere(self, key: bytes, entry: ChangeEntry) -> bool:
         """Return whether all sites of the rule have an entry.
 
-        A site may have lost what it acknowledged, so this counts only after a handshake with it.
+        A site may have lost what it acknowledged, so this counts only after a handshake with it. Its own
+        streams must have passed the change too, because only they reveal that it was restored.
         """
         rule = self._rules.replicated_rule(key)
         stream, position = stream_of(entry.record), entry.record.place
         return rule is not None and all(
             sender.is_compared
             and sender.position(stream) >= position
+            and max(self._progress_of(site).runs.values(), default=0) >= entry.record.version.last.number
             and key not in sender.stuck
             and rule.match not in sender.peer.paused
             for site, sender in self._senders.items()

@@ -79,7 +79,7 @@ def test_writes_of_a_deposed_leader_are_recovered_or_dismissed() -> None:
         }
         assert set_aside_chunks(north.copy) == set(north.contents.chunks)
         [warning] = warnings(north)
-        assert "3 writes that the leading site does not have are set aside (orders/a, " in warning
+        assert "3 writes that the other sites do not have are set aside (orders/a, " in warning
 
         set_aside_request = partial(management_request, north, "set-aside")
         assert await set_aside_request({"do": "dismiss", "key": "orders/b"}) == {

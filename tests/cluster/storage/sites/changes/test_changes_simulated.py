@@ -11,6 +11,7 @@ from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.changes.sending.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import ChangeTable
 from gateway.cluster.storage.sites.changes.versioning import versions
+from tests.cluster.storage.sites import restores_simulation
 from tests.cluster.storage.sites.changes_simulation import try_seed
 from tests.support.seeds import sample
 
@@ -29,9 +30,11 @@ def test_invariants_hold_over_many_seeds() -> None:
     assert [failure[0] for seed in range(SEEDS, 60) if (failure := try_seed(seed))] == []
 
 
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="quality.yaml: a restore never brings back a deleted key"
-)
+@pytest.mark.parametrize("seeds", [(4, 6, 9), pytest.param(range(100), marks=pytest.mark.long)])
+def test_no_restore_changes_what_the_keys_hold(seeds) -> None:
+    assert [failure for seed in seeds if (failure := restores_simulation.try_seed(seed))] == []
+
+
 def test_invariants_hold_if_a_backup_is_older_than_the_retained_deletions() -> None:
     """South deletes `fields/0`, 90 days pass, and north is restored from a backup that has the key."""
     assert try_seed(202946086) is None

@@ -20,6 +20,7 @@ from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.storage.sites.changes import identity
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
 from gateway.cluster.storage.sites.changes.comparison import differences
+from gateway.cluster.storage.sites.changes.forgotten import ForgottenDeletions
 from gateway.cluster.storage.sites.changes.ledger import Stream
 from gateway.cluster.storage.sites.changes.messages import (
     BATCH_BYTES,
@@ -72,6 +73,7 @@ class SiteSender(BatchSelector):
         clock: Clock,
         send_policy: SendPolicy | None,
         chunks: ChunkExchange | None,
+        forgotten: ForgottenDeletions,
         streams: Mapping[int, int],
     ) -> None:
         """Create the sender. `streams` has the last persisted position of each stream at the site."""
@@ -81,7 +83,8 @@ class SiteSender(BatchSelector):
         self._rules: Final = rules
         self._clock: Final = clock
         self._chunks: Final = chunks
-        self._handshake = HandshakeResponse("", {}, {})
+        self._forgotten: Final = forgotten
+        self.handshake = HandshakeResponse("", {}, {})
         self._peer_changed: Final = asyncio.Event()
         self.last_error = ""
 
@@ -148,7 +151,8 @@ class SiteSender(BatchSelector):
     async def _shake_hands(self) -> None:
         self._peer_changed.clear()
         self.is_compared = False
-        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest)
+        has_forgotten = bool(self._forgotten.times())
+        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest, has_forgotten=has_forgotten)
         handshake: HandshakeResponse = await self._lines.request(self.site, greet, within_s=REQUEST_TIMEOUT_S)
         if identity.has_lost_changes(self._keeper.identity, handshake.runs):
             await self._keeper.record_restore(max(handshake.runs.values()))
@@ -157,13 +161,14 @@ class SiteSender(BatchSelector):
         if handshake.retired != self._keeper.retired.digest():
             await self._keeper.retired.exchange(self._lines, self.site)
         peer = Peer(self.site, self._rules, handshake)
+        await self._check_forgotten(peer, handshake)
         # A change gets its position before it is in the table. Taking the lock waits until it can be
         # compared.
         async with self._keeper.lock:
             newest = self._table.position
         if handshake.origin != self._origin:
             self._conflicting.clear()
-        self._origin, self._handshake, self.peer = handshake.origin, handshake, peer
+        self._origin, self.handshake, self.peer = handshake.origin, handshake, peer
         self._ahead.clear()
         self._content_requested.clear()
         self._recent.clear()
@@ -178,13 +183,27 @@ class SiteSender(BatchSelector):
         self.is_compared = not self._peer_changed.is_set()
         self._table.notify_progress()
 
-    async def _compare(self) -> None:
-        """Find the keys, chunks and files that are missing in streams that start over."""
-        shared = {
+    async def _check_forgotten(self, peer: Peer, handshake: HandshakeResponse) -> None:
+        try:
+            await self._forgotten.check(self.site, handshake.forgotten, partial(self._shared_entries, peer))
+        except (NotAgentError, NoAnswer, SiteUnreachableError, SiteRejectedError):
+            raise
+        except GatewayError as error:
+            self.last_error = f"cannot set aside the keys that only the backup of this site has: {error}"
+            raise HandshakeRequiredError(self.last_error) from error
+        if not handshake.runs and len(self._table):  # an empty site would pass such keys on as its own
+            await self._forgotten.wait_for_checks(self._rules.partners())
+
+    def _shared_entries(self, peer: Peer) -> dict[bytes, ChangeEntry]:
+        return {
             key: entry
             for key, entry in self._table.items()
-            if (rule := self.rule_for(key)) and not rule.is_local_only(entry.content)
+            if (rule := peer.rule_for(key)) and not rule.is_local_only(entry.content)
         }
+
+    async def _compare(self) -> None:
+        """Find the keys, chunks and files that are missing in streams that start over."""
+        shared = self._shared_entries(self.peer)
         versions = [(key, entry.record.version) for key, entry in shared.items()]
         differing = await differences(self._lines, self.site, versions)
         if self._chunks is not None:
@@ -357,8 +376,8 @@ class SiteSender(BatchSelector):
             batch.upto,
             data,
             is_compressed=compression_s is not None,
-            rules=self._handshake.rules,
-            to_run=self._handshake.run,
+            rules=self.handshake.rules,
+            to_run=self.handshake.run,
             has_gaps=bool(self.stuck),
             newest=max([entry.record.place for entry in batch.entries.values()], default=0),
         )

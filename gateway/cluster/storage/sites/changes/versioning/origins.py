@@ -63,6 +63,11 @@ class Origins:
         count = bisect_left(self._origins, revision, key=lambda origin: origin.revision)
         return self._origins[count - 1] if count else None
 
+    def since_ms(self, name: str) -> int:
+        """Return when an origin of this site began, or 0 if it has no marker."""
+        self._refresh()
+        return next((origin.since_ms for origin in self._origins if origin.name == name), 0)
+
     def has_ended(self, name: str) -> bool:
         """Return whether `name` is an origin of this site that no further write will get."""
         if not name.startswith(self._prefix) or name == self.agent:

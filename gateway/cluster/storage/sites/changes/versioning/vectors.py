@@ -77,6 +77,16 @@ def may_be_forgotten(version: Version, other: Version, retired: Retired, forgott
     )
 
 
+def is_wrongly_covered(version: Version, other: Version) -> bool:
+    """Return whether `other` has seen the revision of a version's last write, but no write that recent.
+
+    A writer that does not notice a restore keeps its origin, and reuses the revisions of lost writes.
+    """
+    origin = version.last.site if version.paths else ""
+    is_covered = 0 < version.seen.get(origin + REVISION, 0) <= other.seen.get(origin + REVISION, 0)
+    return is_covered and version.seen.get(origin, 0) > other.seen.get(origin, 0)
+
+
 def _renumber(version: Version, other: Version) -> Version:
     """Order an origin's numbers by revision. They can disagree if a write in a backup was recorded again."""
     origins = {

@@ -1,0 +1,124 @@
+"""Writes that are made while a site has no agent, as just after a restore, are never lost silently."""
+
+from __future__ import annotations
+
+from asyncio import sleep
+
+import msgspec
+import pytest
+
+from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.storage.entries import DETAILS, Details
+from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.sites.agreement.agreement_rig import A, B, C, dead_lettered_writes, play
+from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.stream_sites import write
+
+pytestmark = pytest.mark.slow
+
+
+def dated_put(site, value):
+    """Return the operations of a write through the storage platform, which stores its time."""
+    details = Details(written_ms=site.clock.wall_ns() // 10**6)
+    return Put(A, value), Put(DETAILS + A, msgspec.msgpack.encode(details))
+
+
+async def set_aside(sites):
+    return [kind for site in sites.sites.values() for kind in (await dead_lettered_writes(site)).values()]
+
+
+@pytest.mark.parametrize(
+    ("kind", "by"),
+    [("plain", "ask"), ("plain", "newest"), ("deletion", "ask"), ("dated", "ask"), ("dated", "fields")],
+)
+def test_write_that_keeps_the_origin_of_the_backup_is_set_aside_if_it_loses(kind, by) -> None:
+    """Such a write goes directly to etcd, through a member without `sites`, or spans the restore."""
+
+    async def story(sites):
+        north = sites["north"]
+        await write(north, Put(A, b'{"a":1}'))
+        await sleep(1)
+        backup = north.engine.store.encode()
+        for number in range(2, 6):
+            await write(north, Put(A, b'{"a":%d}' % number))
+            await sleep(1)
+        await north.crash()
+        north.engine.store = Store.decode(backup)
+        await sleep(60)
+        changes = {
+            "plain": [Put(A, b'{"a":0}')],
+            "deletion": [Delete(A)],
+            "dated": dated_put(north, b'{"a":0}'),
+        }
+        await write(north, *changes[kind])
+        await north.start()
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b'{"a":5}'}] * 2
+        assert {*await set_aside(sites)} == {"deletion" if kind == "deletion" else "value"}
+
+    play(story, lead="", both_changed=by)
+
+
+@pytest.mark.parametrize("by", ["ask", "fields"])
+def test_dated_write_that_the_backup_holds_without_a_record_is_not_set_aside(by) -> None:
+    async def story(sites):
+        north, backups = sites["north"], []
+        for value in (b'{"a":1}', b'{"a":2}', b'{"a":3}'):
+            await write(north, *dated_put(north, value))
+            backups.append(north.engine.store.encode())
+            await sleep(1)
+        await sites.restore("north", backups[1])
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b'{"a":3}'}] * 2
+        assert not await set_aside(sites)
+
+    play(story, lead="", both_changed=by)
+
+
+@pytest.mark.parametrize("had_agent", [True, False], ids=["lost write with an agent", "without one"])
+def test_write_at_a_restored_leader_before_its_agent_starts_is_set_aside(had_agent) -> None:
+    async def story(sites):
+        north = sites["north"]
+        await sleep(10)
+        await sites.write("north", Put(A, b"first"))
+        await sleep(1)
+        backup = north.engine.store.encode()
+        for value in (b"second", b"lost"):
+            if not had_agent:
+                await north.crash()
+            await write(north, Put(A, value))
+            if not had_agent:
+                await north.start()
+            await sites.converge()
+        await north.crash()
+        north.engine.store = Store.decode(backup)
+        await write(north, Put(A, b"new"))
+        await north.start()
+        await sites.converge()
+        assert [user_keys(site)[A] for site in sites.sites.values()] == [b"lost"] * 2
+        assert await set_aside(sites) == ["value"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("has_history", [True, False])
+def test_keys_that_are_deleted_together_without_an_agent_disappear_together(has_history) -> None:
+    async def story(sites):
+        north, transactions = sites["north"], []
+        for key in (A, B, C):
+            await sites.write("north", Put(key, b"1"))
+            await sleep(1)
+        await north.crash()
+        await north.engine.change(Transaction((), (Delete(A), Delete(C))))
+        if not has_history:
+            north.engine.store = Store.decode(north.engine.store.encode())
+        sites.isolate("north")
+        await north.start()
+        await sleep(1)
+        [changes] = [part for part in north.parts if "conflicts" in part.operator_handlers]
+        assert changes.stream.entry(A).record.sets == changes.stream.entry(C).record.sets != ()
+        sites["south"].engine.on_changes = lambda new: transactions.append({change.key for change in new})
+        await sites.converge()
+        assert [keys & {A, B, C} for keys in transactions if keys & {A, B, C}] == [{A, C}]
+
+    play(story, lead="")
