@@ -129,12 +129,7 @@ transport:
     remedy: "Keep the destination's default of one connection."
 
 stored documents:
-  resending after a restore onto an empty disk holds back outdated messages:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A gateway that was restored onto an empty disk does not know what it delivered after the backup. Its queues and any resending can overwrite later versions at the receiver. `gateway restore` warns about this."
-    remedy: "Finish resending first. Then have the senders repeat what they have sent since the backup."
+  restored queues are held, and resending holds back restored messages: {status: done, proof: [tests/features/backup/test_restored_documents.py]}
   resending follows merges that retention has deleted: {status: done, proof: &index [tests/features/documents/resending/test_version_index.py]}
   "`retry` sends current dead letters after retention has deleted the documents after them": {status: done, proof: *index}
   delivered documents expire behind a required destination's queue: {status: todo, kind: defect, why: "only optional queues and dead letters are moved; health warns, and the disk can fill up"}

@@ -55,6 +55,7 @@ PULSES: Final = "pulses"  # ends of pulses that devices have not confirmed
 FIRMWARE_UPDATES: Final = "firmware-updates"  # has a file for each board, with its latest update
 CONFIGURATION: Final = "configuration"  # drafts and previous configurations
 DOCUMENTS: Final = "documents"  # separate journal for documents, inside the journal directory
+RESTORED_EPOCH: Final = "restored-epoch"  # in the documents' directory: the first epoch after a restore
 PATIENTS: Final = "patients"  # bed and device assignments of patients
 FLEET_AGENT: Final = "fleet"  # the fleet agent's key and downloads
 FLEET_SERVER: Final = "fleet-server"

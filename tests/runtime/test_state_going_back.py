@@ -168,10 +168,7 @@ def test_a_later_backup_replaces_the_data_of_an_earlier_one(tmp_path: Path) -> N
     assert not [warning for plan in plans for warning in plan.warnings]
 
 
-@pytest.mark.parametrize(
-    "has_new_segment",
-    [True, pytest.param(False, marks=pytest.mark.xfail(strict=True, reason="only names are compared"))],
-)
+@pytest.mark.parametrize("has_new_segment", [True, False])
 def test_restore_warns_on_a_snapshot_of_the_same_run(tmp_path: Path, *, has_new_segment: bool) -> None:
     file = tmp_path / "gw.backup"
 

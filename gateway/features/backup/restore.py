@@ -24,7 +24,7 @@ from gateway.core.errors import StorageError
 from gateway.core.formatting import first_few, rfc3339
 from gateway.core.samples import EPOCHS_SPARE
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.state_directory import DOCUMENTS, JOURNAL, LOCK, REPLACED_SUFFIX, is_backed_up
+from gateway.disk.state_directory import JOURNAL, LOCK, REPLACED_SUFFIX, is_backed_up
 from gateway.features.backup.accounts import ACCOUNT_BYTES_MAX, ACCOUNT_FILES, merge_accounts
 from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest
 from gateway.features.backup.encryption import is_encrypted
@@ -225,20 +225,13 @@ def restore(
             *warnings,
             *checked.warnings,
             *plan.warnings,
-            *(fleet_warnings(manifest) + _document_warnings(manifest) if scope is Scope.FULL else ()),
+            *(fleet_warnings(manifest) if scope is Scope.FULL else ()),
         ),
         scope=scope,
         plan=plan,
         errors=checked.errors,
         has_console_certificate=any(name.startswith(f"{CONSOLE}/") for name in layout.targets),
     )
-
-
-def _document_warnings(manifest: Manifest) -> list[str]:
-    if not any(item.name.startswith(f"{JOURNAL}/{DOCUMENTS}/") for item in manifest.files):
-        return []
-    advice = "afterwards, have the senders repeat what they have sent since the backup"
-    return [f"delivering or resending the restored documents can overwrite later versions: {advice}"]
 
 
 def fleet_warnings(manifest: Manifest) -> list[str]:

@@ -119,7 +119,7 @@ def plan_restore(
         is_continued = is_continued and not SkippedEpochs(RealFileSystem(), journal).includes(head.epoch)
     except StorageError as error:
         doubts = (f"{error}: {_IF_OLDER_IMAGE}",)
-    if is_continued and scope is Scope.FULL and (unknown := _unknown_segment(manifest, journal)):
+    if is_continued and scope is Scope.FULL and (unknown := _unknown_segment(manifest, journal, state)):
         doubts += (f"this machine never had the backup's {unknown}: {_IF_OLDER_IMAGE}",)
     if scope is Scope.CONFIGURATION:
         staying = (present | (saved - {names.OUTLINE})) - {CREDENTIALS}
@@ -144,23 +144,29 @@ def plan_restore(
     )
 
 
-def _unknown_segment(manifest: Manifest, journal: Path) -> str | None:
+def _unknown_segment(manifest: Manifest, journal: Path, state: Path) -> str | None:
     """Return a lane's newest segment in the backup if this journal has not reached it, or has another.
 
     An image of a running gateway has the same epoch as a later backup of that run. This is not proof,
-    because a power cut can lose a new segment.
+    because a power cut can lose the newest records.
     """
     newest: dict[str, str] = {}
-    for name in sorted(item.name for item in manifest.files if item.name.startswith(f"{JOURNAL}/")):
+    items = {item.name: item for item in manifest.files if item.name.startswith(f"{JOURNAL}/")}
+    for name in sorted(items):
         lane, _, file = name.rpartition("/")
         if parse_cover(file):
             newest[lane] = file
     for lane, file in newest.items():
         saved, directory = parse_cover(file), journal.parent / lane
         here = {path.name: cover for path in directory.glob("*.log") if (cover := parse_cover(path.name))}
-        if saved is None or saved.generation or not here or file in here:
+        if saved is None or saved.generation or not here:
             continue
-        if saved in here.values() or all(cover.upto < saved.index for cover in here.values()):
+        if file in here:
+            item = items[f"{lane}/{file}"]
+            with GatewayUser.from_state_dir(state).acting(), (directory / file).open("rb") as segment:
+                if hashlib.sha256(segment.read(item.size)).hexdigest() != item.sha256:
+                    return item.name
+        elif saved in here.values() or all(cover.upto < saved.index for cover in here.values()):
             return f"{lane}/{file}"
     return None
 

@@ -17,7 +17,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
 from gateway.disk.skipped_epochs import SkippedEpochs
-from gateway.disk.state_directory import DOCUMENTS, JOURNAL, SKIPPED_EPOCHS, storage_dir
+from gateway.disk.state_directory import DOCUMENTS, JOURNAL, RESTORED_EPOCH, SKIPPED_EPOCHS, storage_dir
 from gateway.features.backup.archive import ArchiveReader, BackupError, BackupMetadata, Manifest, Member
 from gateway.features.backup.hashing import write_all
 from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout
@@ -36,8 +36,8 @@ from gateway.features.backup.swap import remove_tree, staged_path
 from gateway.pipeline.flow.calculated.counters import FILE as COUNTERS
 from gateway.pipeline.flow.calculated.counters import RESTORED, CounterFile
 
-# larger preserved files are hard-linked instead of copied, to save disk space
-LINK_FROM_BYTES: Final = 1 << 20
+# These files never change, so the replaced state can share them through hard links, which saves disk space.
+_SPOOL: Final = f"{JOURNAL}/{DOCUMENTS}/spool/"
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 _files = RealFileSystem()
@@ -89,6 +89,8 @@ class Staging:
         for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
             if JOURNAL in layout.targets and layout.staging_path(log).is_dir():
                 self._write_epoch(f"{log}/epoch", epoch - 1)
+                if log != JOURNAL:
+                    self._write_epoch(f"{log}/{RESTORED_EPOCH}", epoch)
         if JOURNAL in layout.targets and layout.staging_path(JOURNAL).is_dir():
             self._skip_epochs(range(self._head.epoch + 1, epoch))
         if (counters := f"{STATE}/{COUNTERS}") in layout.files:
@@ -120,7 +122,7 @@ class Staging:
         remove_tree(path)
         if target:
             make_link(path, target, _ids(status))
-        elif status.st_size < LINK_FROM_BYTES or not _link(source, path):
+        elif not name.startswith(_SPOOL) or not _link(source, path):
             _copy(source, path)
 
     def sync(self) -> None:

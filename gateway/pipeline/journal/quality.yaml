@@ -24,13 +24,14 @@ compaction:
     risk: lost
     when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. So it can if the image's epoch is ahead of the clock: within 11 days of a `gateway restore`, or after a start with a clock in the future. Receivers then drop new values as duplicates."
     remedy: "Use `gateway backup` and `gateway restore` instead of images, or fit a clock with a battery."
-  a restore recognises every image that is older than the backup:
+  a restore warns of a snapshot that is older than a backup of the same run: {status: done, proof: [tests/runtime/test_state_going_back.py::test_restore_warns_on_a_snapshot_of_the_same_run]}
+  a restore replaces such a snapshot:
     status: todo
     kind: defect
     risk: lost
-    when: "If you go back to a snapshot of a running machine, and restore a later backup of the same run, the snapshot's values, totals and alarms stay. `restore` warns, unless the two are within about an hour."
-    remedy: "Move the directory `journal` out of the state directory before you restore."
-    proof: [tests/runtime/test_state_going_back.py::test_restore_warns_on_a_snapshot_of_the_same_run]
+    when: "If you go back to a snapshot of a running machine, and restore a later backup of the same run, the snapshot's values, totals and alarms stay. `restore` warns about this."
+    remedy: "Move the directory `journal` out of the state directory, and restore again."
+    why: "a power cut just after the backup looks the same, and then the machine's later data must stay"
   the history labels the gap of every restore: {status: todo, kind: defect, why: "if the first start is more than 11 days after the restore, the gap's reason is that the gateway was off"}
   bounded memory: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_retention.py::test_transposition_holds_a_bounded_number_of_samples]}
   hourly aggregates include a rename that was undone:

@@ -138,7 +138,6 @@ def test_encrypted_documents_are_restored_only_with_the_passphrase(box: Box, tmp
         assert not other.config.exists()
     restored = run("restore", file, *directory_options(other), "--passphrase-file", passphrase_file)
     assert restored.exit_code == 0
-    assert "restored documents can overwrite later versions" in restored.output
     assert (other.state / "journal" / DOCUMENTS / "spool" / "one").read_bytes() == PATIENT
     assert seqs(other.state) == seqs(box.state)
     assert (

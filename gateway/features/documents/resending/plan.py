@@ -94,7 +94,9 @@ class Plan:
             candidate.outdated = harm or _describe_later(version, standing) or candidate.outdated
             candidate.is_partly_current = not harm and _is_partly_current(version, standing)
             is_deleted = candidate.evidence_after < deleted_to
-            if not candidate.outdated and is_deleted and self._evidence.compared_to(version) < deleted_to:
+            is_restored = bool(version.subjects) and candidate.evidence_after < self.history.restored_at
+            is_unknown = is_restored or (is_deleted and self._evidence.compared_to(version) < deleted_to)
+            if is_unknown and not candidate.outdated:
                 candidate.outdated = LATER_UNKNOWN
             standing.link_orders(version)
             following = resent.later(version)

@@ -29,6 +29,7 @@ class ReceiverHistory:
         self._configured: Final = {name, *configured}
         self._acknowledged: Final = {key: queue.acknowledged() for key, queue in self._store.queues.items()}
         self.end: Final = self._store.journal.end(LANE)
+        self.restored_at: Final = self._store.restored_at
         self.dead_lettered: Final[set[Position]] = set()  # IDs; filled by `documents`
 
     def records(self, after: Position = (0, 0)) -> Iterator[StoredDocument]:

@@ -56,6 +56,13 @@ class QueueSet(dict[str, DocumentQueue]):
         for name, reason in hold_reasons.items():
             self.ensure(name).held = reason
 
+    def hold_restored(self) -> None:
+        """Hold the queues in which documents from a backup are waiting."""
+        for queue in self.values():
+            if queue.waiting and queue.held is None and not queue.is_internal:
+                queue.held = "restored from a backup: the receiver may have later versions of these documents"
+        self.save_hold_reasons()
+
     def recount(self, stored: StoredDocument) -> None:
         """Count a recovered record in the queues that have yet to deliver it."""
         for name in stored.destinations:

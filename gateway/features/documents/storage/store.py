@@ -20,8 +20,9 @@ from gateway.core.errors import ConfigError, GatewayError, InvariantError, Stora
 from gateway.core.ports import Receipt
 from gateway.disk.failed_disk import disk_errno
 from gateway.disk.filesystem import DISK_FULL_ERRNOS, FileSystem
+from gateway.disk.number import NumberFile
 from gateway.disk.record import Position
-from gateway.disk.state_directory import DOCUMENTS
+from gateway.disk.state_directory import DOCUMENTS, RESTORED_EPOCH
 from gateway.disk.writer import Notify
 from gateway.features.documents.records import (
     LANE,
@@ -116,6 +117,8 @@ class DocumentStore:
         # whether records must outlast the age and size limits for now; a full disk still deletes them
         self.is_retention_held: Callable[[], bool] = lambda: False
         self._clock = clock
+        self._restored_file: Final = NumberFile(self.directory / RESTORED_EPOCH, filesystem=filesystem)
+        self.restored_at: Position = (0, 0)  # earlier records are from a backup, which lacks their successors
         self.repetitions: Final = Repetitions()
         self._discarded: Final = DiscardedQueues(self.directory / DISCARDED, filesystem, self.repetitions)
         self._notify: Final = DeferredNotify(notify)
@@ -193,6 +196,9 @@ class DocumentStore:
                 *(f"documents: {message}" for message in recovery.messages),
                 *self._state.recover(configured, recovery.lanes[0].end, earlier),
             )
+            self.restored_at = max(self._restored_file.read()), 0
+            if recovery.lanes[0].end < self.restored_at:  # nothing has been stored since
+                self.queues.hold_restored()
             for stored in earlier.corrected() if self.journal.failure is None else ():
                 self.append(moved_dead_letter(stored, self.next_position()))
         except (OSError, GatewayError) as error:

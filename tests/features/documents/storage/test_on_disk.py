@@ -124,7 +124,9 @@ def test_restored_backup_delivers_the_queued_documents(
     restore(backup, config=other / "config", state=other / "state", force=False, **secret)
     store = open_store(other / "state")
     assert store.queues["lab"].held == "the laboratory is moving"
+    assert drain(store, "archive") == []
     store.release("lab")
+    store.release("archive")
     assert drain(store, "archive") == [b"MSH|1", SECRET.encode()]
     assert drain(store, "lab") == [SECRET.encode(), SCAN]
     # never reuses an epoch of the original
