@@ -211,12 +211,15 @@ class IncomingConnections:
             return (
                 f"member {local_node} does not have the state that member {sender} recorded for it: {reason}"
             )
-        reason = self.memory.check_peer(hello)
-        if not reason:
+        now_ns = self.clock.monotonic_ns()
+        has_rival = bool(hello.runs) and self.duplicates.has_rival(hello, now_ns)
+        reason = self.memory.check_peer(hello, may_record=not has_rival)
+        if not reason and not has_rival:
             self.lost_state.pop(sender, None)
             return ""
-        now_ns = self.clock.monotonic_ns()
         self.duplicates.on_rejected(sender, hello.runs[-1].id, host, now_ns)
+        if not reason:
+            return f"another gateway is still connected as member {sender}"
         # A reconnection would reach the original instead of the duplicate, and interrupt its work.
         if self.lost_state.get(sender) != reason and not self.duplicates.host_of(sender, now_ns):
             self.lost_state[sender] = reason
@@ -274,7 +277,7 @@ class _IncomingConnection:
                 if event.condition is not None:
                     # the rejected peer was only a copy of this member
                     self._incoming.lost_state.pop(event.sender, None)
-                    self._incoming.duplicates.on_report(event.sender, self._incoming.clock.monotonic_ns())
+                    self._incoming.duplicates.on_report(self._hello, self._incoming.clock.monotonic_ns())
                     receiver.receive_condition(event.sender, event.condition)
                 receiver.receive(event.sender, event.messages)
             elif isinstance(event, RequestsReceived):
@@ -302,6 +305,7 @@ class _IncomingConnection:
         """Release the client's slot, and forget an incomplete message."""
         self._incoming.receiving.pop(self._connection, None)
         self._incoming.clients -= self._is_client
+        self._incoming.duplicates.on_closed(self._hello)
 
 
 def _certificate_error(name: str, names: Sequence[str]) -> str:

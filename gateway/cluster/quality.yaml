@@ -65,13 +65,12 @@ rejected, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/keyvalue/test_rejections.py]}
   replayed and oversized frames, invalid data, corrupt and older snapshots: {status: done, proof: [tests/cluster/keyvalue/test_rejections.py, tests/cluster/test_cluster_frames.py]}
   another member's state: {status: done, proof: [tests/cluster/embedded/test_cluster_init.py]}
-  all other members reject a duplicate of a member:
-    status: todo
-    kind: defect
+  all other members reject a duplicate of a running member: {status: done, proof: [tests/cluster/membership/test_copied_members.py]}
+  the same for a disk image, at a member that is cut off from the original:
+    status: exempt
     risk: lost
-    when: "If a copy of a member's state directory runs on a second machine, another member can accept the outdated copy and reject the original."
-    remedy: "Never start a copy of a member. Give a new machine its own member number."
-    why: "a member that has not seen the state that the duplicate lacks may accept the duplicate, and then rejects the original"
+    when: "If a disk image of a member runs on a second machine, a member that cannot reach the original can accept the image, and then rejects the original."
+    remedy: "Never start an image of a member. Give a new machine its own member number."
   closing connections when a certificate that is not a CA leaves `ca`: {status: todo, kind: defect, why: "only CAs are compared; remove the member from `members`, or restart"}
   revoked certificates: {status: todo, kind: not-planned, why: "revocation lists are not read; remove the member from `members`"}
 

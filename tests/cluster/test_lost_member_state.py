@@ -165,33 +165,3 @@ def test_number_of_a_removed_member_cannot_be_reused(tmp_path: Path) -> None:
             assert "has forgotten what it promised" in members.running[removed].failure
 
     asyncio.run(go())
-
-
-@pytest.mark.integration
-@pytest.mark.parametrize("writes", [0, 3], ids=["a new copy", "an old copy"])
-def test_one_of_two_instances_of_the_same_member_is_rejected(tmp_path: Path, writes: int) -> None:
-    """A copy that lacks a record is rejected by members that saw it, and waits.
-
-    Otherwise the original must stop.
-    """
-
-    async def go() -> None:
-        async with InProcessCluster(tmp_path) as members:
-            members.start()
-            leader = await members.wait_for_leader()
-            twin = next(number for number in members.numbers if number != leader)
-            members.copy(twin)
-            for number in range(writes):
-                await members.put(twin, "key", str(number))
-            first, second = [members.running[number] for number in (twin, members.start_twin(twin))]
-
-            def is_second_refused() -> bool:
-                return "has forgotten" in f"{second.failure}{second.peers.rejections()}"
-
-            await members.until(lambda: first.failure or is_second_refused(), "one instance is rejected")
-            assert not (first.failure and second.failure)
-            if writes:
-                assert is_second_refused()
-                await members.put(twin, "key", "the first one goes on")
-
-    asyncio.run(go())

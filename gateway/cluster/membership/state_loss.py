@@ -216,7 +216,7 @@ class StateLossCheck:
         """
         return self._origin is None and hello.is_provisional and bool(self.local_state_loss(hello))
 
-    def check_peer(self, hello: Hello) -> str:
+    def check_peer(self, hello: Hello, *, may_record: bool = True) -> str:
         """Return which previously seen state a member has lost, or "" if it may participate.
 
         A provisional run is recorded only with its first messages. Until then it has promised nothing, and it
@@ -224,7 +224,7 @@ class StateLossCheck:
         """
         sender = hello.sender
         reason = describe_lost_state(self._seen.get(sender), hello.runs, hello.records)
-        if reason or hello.is_provisional:
+        if reason or hello.is_provisional or not may_record:
             return reason
         if hello.runs:
             newest = hello.runs[-1]

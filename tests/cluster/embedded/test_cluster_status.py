@@ -13,6 +13,7 @@ from gateway.cluster.cli.store import _status_lines
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded import status
 from gateway.cluster.membership.duplicates import ACTIVE_NS, Duplicates
+from gateway.cluster.wire.frames import VERSION, Hello
 from gateway.pipeline.views.source import ClusterView
 from tests.cluster.in_process_cluster import GROUP, NAME, InProcessCluster
 
@@ -94,11 +95,11 @@ def test_a_voter_that_was_only_deleted_from_the_configuration_is_named(tmp_path:
 
 
 def test_a_member_that_lost_its_state_is_no_duplicate_and_a_stopped_duplicate_is_forgotten() -> None:
-    duplicates = Duplicates()
-    duplicates.on_report(2, 0)
+    duplicates, hello = Duplicates(), Hello(VERSION, "plant", 2, 1)
+    duplicates.on_report(hello, 0)
     duplicates.on_rejected(2, 77, "10.0.0.9", 1)
     assert duplicates.host_of(2, 2) == ""
-    duplicates.on_report(2, 3)
+    duplicates.on_report(hello, 3)
     assert duplicates.host_of(2, 4) == "10.0.0.9"
-    duplicates.on_report(2, ACTIVE_NS)
+    duplicates.on_report(hello, ACTIVE_NS)
     assert duplicates.host_of(2, ACTIVE_NS + 1) == ""
