@@ -15,6 +15,7 @@ from gateway.cluster.keyvalue.queries import history_marks, look_up
 from gateway.cluster.keyvalue.reserved_keys import is_authority_update, is_move_update
 from gateway.cluster.keyvalue.shadow_keys import past_move_guard, unseen_write_error
 from gateway.cluster.keyvalue.watchers import Watchers
+from gateway.cluster.origin_markers import doubt_operations
 from gateway.cluster.programs_store import programs_store
 from gateway.cluster.remote.vouching import authenticate_reply
 from gateway.cluster.server.member import Member
@@ -118,7 +119,10 @@ def submit_write(
     """Apply the rules to a write, store its origin, and pass it to `propose`. Errors go to `on_result`."""
     operation = past_move_guard(operation, member.store)
     if not rules:
-        propose(operation, on_result)
+        puts = doubt_operations(operation, member.store.get) if rules is None else []
+        _after_origin(
+            member, puts, partial(propose, operation, on_result), on_result, now_ns, may_free_space=True
+        )
         return
     try:
         admitted = rules.admit(operation, wall_ms)

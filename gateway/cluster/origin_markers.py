@@ -13,13 +13,15 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.cluster.storage.sites.changes.records import RECORDS, Content, decode_record, digest_of
+from gateway.cluster.storage.sites.changes.records import RECORDS, SHARED, Content, decode_record, digest_of
 from gateway.cluster.storage.sites.ports import AGENT, SITES
 from gateway.cluster.wire.changes import Item, end_of
-from gateway.cluster.wire.commands import Put, operation_error
+from gateway.cluster.wire.commands import Delete, Operation, Put, Transaction, operation_error
 
 MARKERS: Final = SITES + b"origins/1/"  # format version 1; followed by the marker's name
 OVERWRITTEN: Final = SITES + b"overwritten/1/"  # format version 1; followed by a key's hash and a revision
+# as the value of `SHARED`: no rule is known to have shared the keys that were deleted since
+IN_DOUBT: Final = msgspec.msgpack.encode([("", (), "")])
 _DETAILS: Final = b"\x00details/"
 
 ReadRange: TypeAlias = Callable[[bytes, bytes], Iterable[tuple[bytes, Item]]]
@@ -84,3 +86,15 @@ class WriterOrigin:
                 if not operation_error(put):  # without it, a restore may list the two writes as a conflict
                     operations.append(put)
         return operations
+
+
+def doubt_operations(operation: Operation, read: Callable[[bytes], Item | None]) -> list[Put]:
+    """Return what must precede a write through a member without `sites`, which may have left the others."""
+    shared = read(SHARED)
+    if shared is None or shared.value in {IN_DOUBT, msgspec.msgpack.encode(())} or read(AGENT):
+        return []
+    steps = (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)
+    is_shared = any(
+        isinstance(step, Delete) and (step.end > b"\x01" or read(RECORDS + step.key)) for step in steps
+    )
+    return [Put(SHARED, IN_DOUBT)] * is_shared

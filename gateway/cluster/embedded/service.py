@@ -182,7 +182,7 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def _write_rules(self) -> WriteRules | None:
         guards = self._guards()
-        return guards.writes if guards is not None and guards.writes else None
+        return None if guards is None else guards.writes
 
     async def leads(self) -> bool:
         """Return whether this gateway is the leader, as confirmed by a majority after the call.

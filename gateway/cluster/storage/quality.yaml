@@ -208,12 +208,7 @@ what sites agree on:
     when: "Under `keep`, the writes of a former leading site that the new leader never received stay at that site until their retention ends. They are listed as stuck."
     remedy: "Use `send: wait`, so that a failover loses no confirmed write."
     why: "their retention lock forbids replacing them, and `dismiss` would discard them too early"
-  a restored leader delays writes until its agent has started:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A restored leading site accepts writes before it has compared its data with the others. They are set aside if another site has a newer value."
-    remedy: "Use `send: wait` or a `witness`. `gateway cluster recover` applies a write that was set aside."
+  a write at a restored leader that loses is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   leaders and quarantined writes on a console page: {status: todo, kind: not-planned, why: "the console shows only a warning; use the commands or the API to list and resolve them"}
   objects are also forwarded to the leader site: {status: todo, kind: not-planned, why: "objects are not forwarded; the write is rejected with the name of the leading site"}
   atomic writes and a single leader, over 10,000 seeds: {status: done, proof: [tests/cluster/storage/sites/agreement/test_agreement_simulated.py]}
@@ -244,19 +239,14 @@ what sites agree on:
     why: "if a backup holds an unrecorded write, and the write that replaces it is in flight while another process starts an origin, a restore counts it again in a `sum` or lists a conflict"
   the list of sites shows each site's version: {status: done, proof: [tests/cluster/storage/sites/test_site_processes.py::test_manual_failover_and_give_back]}
   a site that is too old is named and rejected, and no change is lost: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
-  writers without origin markers after a restore:
+  a write that keeps the origin of the backup is set aside if it loses: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
+  the same for a write without a time under fields, set or sum:
     status: todo
     kind: defect
     risk: lost
-    when: "After a restore and before replication starts, some writes can lose to another site's value without a conflict: those made directly to etcd or through a member without `sites`, and deletions in a full store."
-    remedy: "Give all members the same `sites`, and start the gateways before any program that writes."
-  every write during a restore of etcd or NATS under running gateways:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If you restore etcd or NATS while gateways are running, a write during or just after the outage can be mistaken for one in the backup, and lose to another site's value."
-    remedy: "Stop the site's gateways before the restore."
-    why: "a write keeps the old origin if it is in flight throughout the outage, or follows a NATS outage of less than 15 s"
+    when: "With `both_changed: fields`, `set` or `sum`, a write that is made directly to a restored store before replication starts can lose to another site's value without being set aside. So can a deletion in a full store."
+    remedy: "Start the gateways before any program that writes directly to etcd or to the cluster."
+    why: "it cannot be told from an unrecorded write in the backup, and gets an early number so that it is not counted twice"
   many keys under `keep` on etcd: {status: todo, kind: defect, why: "after each new lock, the next write reads all locks again"}
   a new rule applies from the first write after start-up: {status: done, proof: [tests/cluster/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that have write latency: {status: todo, kind: missing-test, why: "only a few hundred seeds have run; the run of 10,000 used stores that respond immediately"}
@@ -264,13 +254,12 @@ what sites agree on:
   three real clusters, one on etcd, meet RPO and RTO under load, and drain without a failed call: {status: done, proof: [tests/cluster/storage/sites/test_namespaces.py]}
   a gateway is taken out of service without a failed call: {status: done, proof: [tests/clients/test_drained_gateway.py]}
   a gateway that leaves redirects Go, Rust and C clients: {status: todo, kind: not-planned, why: "they fail over only to the addresses that they were configured with"}
-  a restore never brings back a deleted key:
-    status: todo
-    kind: defect
+  a key that only the backup has is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_old_deletions.py, tests/cluster/storage/sites/changes/test_changes_simulated.py::test_no_restore_changes_what_the_keys_hold]}
+  the same if no site that knows of the deletion is reachable:
+    status: exempt
     risk: wrong
-    when: "Sites remember 10,000 deletions, plus those of the last day. If you restore a backup with a key whose deletion is older, the key reappears at all sites."
-    remedy: "Use a recent backup, or start the site with an empty store."
-    proof: [tests/cluster/storage/sites/changes/test_old_deletions.py::test_deleted_key_stays_deleted_after_a_restore, tests/cluster/storage/sites/changes/test_changes_simulated.py::test_invariants_hold_if_a_backup_is_older_than_the_retained_deletions]
+    when: "If you restore a site while another is empty or restored too, and no other site is reachable, keys that were deleted after the backup can reappear. So can keys whose deletion 0.6.0 has purged."
+    remedy: "Restore one site at a time, from a recent backup."
 
 what changed goes to other sites:
   changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/cluster/storage/sites/changes/test_changes.py, tests/cluster/storage/sites/changes/test_changes_simulated.py]}
@@ -279,30 +268,25 @@ what changed goes to other sites:
   six invariants for every combination of rule, value kind, merge rule and event: {status: done, proof: [tests/cluster/storage/sites/test_combinations.py, tests/cluster/storage/sites/test_invariants.py]}
   sites with state from the previous release are upgraded one at a time: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
   a forwarded file keeps its content if the leader is restored during the call: {status: done, proof: [tests/cluster/storage/sites/agreement/test_restored_sites.py]}
-  keys written separately and deleted together while no agent ran are deleted together at other sites:
-    status: todo
-    kind: defect
+  keys written separately and deleted together while no agent ran are deleted together at other sites: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
+  the same for more than 170 keys whose transactions the store no longer has:
+    status: exempt
     risk: wrong
-    when: "Keys that were written separately, and deleted in one transaction while replication was not running, are deleted one at a time at other sites. Programs there can see a partial set."
+    when: "If more than 170 keys are deleted while replication is not running, and the store no longer has these changes when it starts, other sites delete the keys one at a time. Programs there can see a partial set."
     remedy: "Delete such keys while the site's storage platform is running."
   a key that cannot be applied is retried and listed, and delays no other key; files arrive with their content: {status: done, proof: [tests/cluster/storage/sites/changes/test_stuck_keys.py]}
   private content stays local, only a deletion removes data, and a field that lost a conflict is listed: {status: done, proof: [tests/cluster/storage/sites/changes/test_merging.py]}
   files from `cluster put` at a site on etcd or NATS: {status: todo, kind: not-planned, why: "these stores cannot hold files, so the key is listed as stuck"}
   a file whose content is lost never delays another key: {status: todo, kind: defect, why: "the first attempt blocks its priority class for up to 10 s; retries do not"}
   keys deleted while a site had no `sites` section: {status: done, proof: [tests/cluster/storage/sites/changes/test_merging.py]}
-  keys deleted while no member had a `storage` section:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If you remove `storage` together with `sites`, the keys that you then delete are deleted at all sites when you add both again."
-    remedy: "Remove `sites` a minute before `storage`."
+  a deletion through a member without `storage` while no agent runs is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, kind: defect, why: "their record exceeds the store's limits, so they are listed as stuck"}
   a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_losses.py]}
   the same under sum:
     status: todo
     kind: defect
     risk: wrong
-    when: "If a backup holds an addition to a `sum` that replication had not recorded yet, a restore can count it twice."
+    when: "If a backup holds an addition to a `sum` that was written directly to the store just as replication started, a restore can count it twice."
     remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
   no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_rule_changes.py]}
   concurrent writes while only some sites have sum:

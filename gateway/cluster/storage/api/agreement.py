@@ -59,7 +59,7 @@ class LeaderView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
-    """A write that the leading site never received."""
+    """A write that the leading site never received, or that a restore left in doubt."""
 
     key: str
     kind: Literal["value", "object", "deletion"]

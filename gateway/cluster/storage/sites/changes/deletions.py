@@ -5,17 +5,20 @@ Only an explicit deletion of a shared key may remove changes elsewhere.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 import msgspec
 
+from gateway.cluster.origin_markers import IN_DOUBT
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import Details, decode_details
-from gateway.cluster.storage.sites.changes.records import SHARED, Content, Record
+from gateway.cluster.storage.objects.set_aside import SetAside, set_aside_operations
+from gateway.cluster.storage.sites.changes.records import RECORDS, SHARED, Content, Record
 from gateway.cluster.storage.sites.changes.rules import LEAD, PLAIN, KeyRule, KeyRules, RuleSummary
-from gateway.cluster.wire.commands import Put
+from gateway.cluster.wire.commands import Delete, Put
 
 _summaries: Final = msgspec.msgpack.Decoder(tuple[RuleSummary, ...]).decode
 
@@ -60,3 +63,10 @@ def missing_unshared_keys(copy: StoreCopy, rules: KeyRules, records: Mapping[byt
         for key, record in records.items()
         if not record.is_removed and copy.get(key) is None and not was_shared(key)
     ]
+
+
+def drop_operations(copy: StoreCopy, keys: Sequence[bytes], site: str, now_ms: int) -> list[Put | Delete]:
+    """Return the operations that drop the records of missing keys, and set doubtful deletions aside."""
+    is_in_doubt = (item := copy.get(SHARED)) is not None and item.value == IN_DOUBT
+    writes = [SetAside(key, None, site=site, since_ms=now_ms) for key in keys if is_in_doubt]
+    return [*chain(*map(set_aside_operations, writes)), *[Delete(RECORDS + key) for key in keys]]

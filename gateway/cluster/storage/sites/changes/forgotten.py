@@ -8,7 +8,6 @@ than that, and of which that site has no trace.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import ClassVar, Final
@@ -31,8 +30,6 @@ from gateway.cluster.storage.sites.changes.versioning import vectors, versions
 from gateway.cluster.storage.sites.ports import SITES, SiteLines, SiteRequest
 from gateway.cluster.wire.commands import Check, Put
 from gateway.core.errors import GatewayError
-
-_log = logging.getLogger("gateway.sites")
 
 FORGOTTEN: Final = SITES + b"forgotten/1"  # format version 1; a time in ms for the prefix of each rule
 CHECKED: Final = SITES + b"checked/"  # followed by a site name; the identity that was compared with it
@@ -81,9 +78,7 @@ class ForgottenDeletions:
         """Handle an `AskVersions` request."""
         shared = [key for key in request.keys if (rule := self._recorder.rule(key)) and site in rule.at]
         records = {key: self._recorder.record(key) for key in shared}
-        return KnownVersions(
-            {key: record.version if record else Version() for key, record in records.items()}
-        )
+        return KnownVersions({key: own.version if own else Version() for key, own in records.items()})
 
     async def wait_for_checks(self, sites: Iterable[str]) -> None:
         """Wait briefly for the check with each of these sites that is reachable."""
@@ -148,8 +143,6 @@ class ForgottenDeletions:
                 and recorder.record(key) == entry.record
                 and recorder.content(key)[0] == entry.content
             }
-            if pending:
-                _log.warning("keys that only the backup has are set aside", extra={"count": len(pending)})
             units = []
             while pending:
                 first = next(iter(pending))

@@ -250,8 +250,9 @@ class ChangeRecorder:
         missing = deletions.missing_unshared_keys(copy, self._rules, records)
         if missing:
             await self.store.change(self._stream_reset_operations())
-        for at in range(0, len(missing), OPERATIONS_AT_ONCE):
-            await self.store.change([Delete(RECORDS + key) for key in missing[at : at + OPERATIONS_AT_ONCE]])
+        operations = deletions.drop_operations(copy, missing, self._rules.own, self.next_position())
+        for at in range(0, len(operations), OPERATIONS_AT_ONCE):
+            await self.store.change(operations[at : at + OPERATIONS_AT_ONCE])
         for key in missing:
             self.table.position = max(self.table.position, records.pop(key).place)
         await self.store.change([operation])

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from asyncio import sleep
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
+from gateway.cluster.clients import execute
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.entries import DETAILS, Details
-from gateway.cluster.wire.commands import Delete, Put, Transaction
+from gateway.cluster.storage.sites.ports import AGENT
+from gateway.cluster.wire.commands import Delete, Put, Request, Transaction
+from gateway.cluster.wire.frames import ClientRequest
 from tests.cluster.storage.sites.agreement.agreement_rig import A, B, C, dead_lettered_writes, play
 from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.stream_sites import write
@@ -120,5 +124,26 @@ def test_keys_that_are_deleted_together_without_an_agent_disappear_together(has_
         sites["south"].engine.on_changes = lambda new: transactions.append({change.key for change in new})
         await sites.converge()
         assert [keys & {A, B, C} for keys in transactions if keys & {A, B, C}] == [{A, C}]
+
+    play(story, lead="")
+
+
+def test_deletion_through_a_member_that_has_left_the_sites_deletes_nothing_elsewhere() -> None:
+    async def story(sites):
+        north, store = sites["north"], sites["north"].engine.store
+        await sites.write("north", Put(A, b"1"))
+        await sleep(1)
+        await north.crash()
+        await write(north, Delete(AGENT))
+
+        def submit(operation, on_result, *_, **_options):
+            on_result(store.apply(store.applied_index + 1, Request(1, operation)))
+
+        execute(SimpleNamespace(store=store, submit=submit), None, ClientRequest(1, Delete(A)), [].append, 0)
+        assert store.get(A) is None
+        await north.start()
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"1"}] * 2
+        assert await set_aside(sites) == ["deletion"]
 
     play(story, lead="")
