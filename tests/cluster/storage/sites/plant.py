@@ -81,7 +81,8 @@ class LossyEngine(StoreEngine):
             return await self._change(operation, identity)
         writing = asyncio.ensure_future(self._change_slowly(operation, identity))
         writing.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return await asyncio.shield(writing)  # the write continues even if the caller is cancelled
+        await asyncio.wait([writing])  # the write continues even if the caller is cancelled
+        return writing.result()
 
     async def _change_slowly(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
         store = self.store
@@ -226,12 +227,11 @@ class PlantSite:
                 task = asyncio.ensure_future(handler(sender, request))
                 self._tasks.append(task)
                 task.add_done_callback(lambda done: done.cancelled() or done.exception())
-                try:
-                    return await asyncio.shield(task)
-                except asyncio.CancelledError:
-                    if not task.cancelled():
-                        raise
+                await asyncio.wait([task])
+                if task.cancelled():
                     break  # the site crashed meanwhile
+                try:
+                    return task.result()
                 except NoAnswer as error:
                     raise SiteUnreachableError(str(error), may_have_happened=True) from error
                 except GatewayError as error:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import ClassVar, Final
 
 import msgspec
@@ -50,6 +50,11 @@ class AskVersions(SiteRequest, frozen=True, array_like=True):
 
     answer: ClassVar = KnownVersions
     keys: tuple[bytes, ...]
+
+
+def newest_purged(times: Mapping[bytes, int], keys: Collection[bytes]) -> int:
+    """Return the latest of the `times` that applies to any of the keys, or 0."""
+    return max((at for prefix, at in times.items() if any(key.startswith(prefix) for key in keys)), default=0)
 
 
 class ForgottenDeletions:
@@ -118,9 +123,7 @@ class ForgottenDeletions:
         if not entry.content.details:  # without its own time, an unrecorded write got that of the restore
             written_ms = min(written_ms, recorder.origins.since_ms(last.site) or written_ms)
         is_locked = max(locked_until_ms(entry.content), rule.keep_ms and written_ms + rule.keep_ms) > now_ms
-        return not is_locked and any(
-            key.startswith(prefix) and written_ms <= at for prefix, at in times.items()
-        )
+        return not is_locked and 0 < written_ms <= newest_purged(times, [key])
 
     def _is_unknown(self, rule: KeyRule, entry: ChangeEntry, remote: Version) -> bool:
         """Return whether a site has no record of a key, or one that began anew."""

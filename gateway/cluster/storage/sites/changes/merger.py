@@ -17,7 +17,7 @@ from gateway.cluster.storage import conflicting_values
 from gateway.cluster.storage.objects.set_aside import SetAside, set_aside_operations
 from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
-from gateway.cluster.storage.sites.changes.messages import SentKey, Unit
+from gateway.cluster.storage.sites.changes.messages import Changed, SentKey, Unit
 from gateway.cluster.storage.sites.changes.recorder import SETS_MAX, ChangeRecorder
 from gateway.cluster.storage.sites.changes.records import Content, Record, Version, digest_of, site_of
 from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
@@ -93,14 +93,14 @@ class Merger:
         rule = self._rules.replicated_rule(key)
         return "" if rule is None else self._keeper.arbiters[rule.kind].hold(key)
 
-    def merge(self, site: str, origin: str, unit: Unit) -> tuple[Sequence[Pending], dict[bytes, str]]:
+    def merge(self, site: str, changed: Changed, unit: Unit) -> tuple[Sequence[Pending], dict[bytes, str]]:
         """Merge the keys of a unit, and return the pending changes and the rejected keys with their reasons.
 
         If one key cannot be applied, the whole unit is rejected.
         """
-        changes, rejected = self._merge_all(site, origin, unit, is_kept=False)
+        changes, rejected = self._merge_all(site, changed, unit, is_kept=False)
         if len(unit) > 1 and any(key.record.version.is_in_conflict and not key.is_new for key in changes):
-            changes, rejected = self._merge_all(site, origin, unit, is_kept=True)
+            changes, rejected = self._merge_all(site, changed, unit, is_kept=True)
         if not rejected:
             return changes, rejected
         reason = blocked_reason(next(iter(rejected)))
@@ -136,18 +136,18 @@ class Merger:
         return rule is not None and rule.kind == PLAIN and rule.both_changed in SPLITTING_RULES
 
     def _merge_all(
-        self, site: str, origin: str, unit: Unit, *, is_kept: bool
+        self, site: str, changed: Changed, unit: Unit, *, is_kept: bool
     ) -> tuple[list[Pending], dict[bytes, str]]:
         changes, rejected = list[Pending](), dict[bytes, str]()
         for sent in unit:
             try:
-                if (pending := self._merge_key(site, origin, sent, is_kept=is_kept)) is not None:
+                if (pending := self._merge_key(site, changed, sent, is_kept=is_kept)) is not None:
                     changes.append(pending)
             except GatewayError as error:
                 rejected[sent.key] = str(error)
         return changes, rejected
 
-    def _merge_key(self, site: str, origin: str, sent: SentKey, *, is_kept: bool) -> Pending | None:
+    def _merge_key(self, site: str, changed: Changed, sent: SentKey, *, is_kept: bool) -> Pending | None:
         """Return the merge result for a key, or None if nothing changes.
 
         Raises `GatewayError` if it cannot be applied.
@@ -173,6 +173,8 @@ class Merger:
             self._check_age(site, local.version, sent.version)
         retired, unaligned = record_keeper.retired.read(), (local, Side(sent.version, sent.content))
         local_version, remote_version = vectors.align(local.version, sent.version, retired)
+        if record and self._is_purged(key, changed) and not versions.covers(local_version, remote_version):
+            local_version = msgspec.structs.replace(local_version, is_expiry=True)  # it was written anew
         local, remote = Side(local_version, local.content), Side(remote_version, sent.content)
         arrival = Arrival(
             key=key, rule=rule, site=site, mine=local, theirs=remote, revision=revision, has_time=has_time
@@ -192,12 +194,18 @@ class Merger:
         is_same = record is not None and merged.side.version == record.version
         if is_same and not (is_new or merged.also or merged.send_back):
             return None
-        new = self._record(sent, rule, merged, record, origin)
+        new = self._record(sent, rule, merged, record, changed.origin)
         if is_new and rule.keep_ms and are_twins(local.content, content):
             merged = self._bypass_keep(key, merged)
         if is_new:
             self._check_locks(key, local.content, content, merged)
         return Pending(key, new, content, revision, is_new, merged.also, merged.checks, bool(rule.keep_ms))
+
+    def _is_purged(self, key: bytes, changed: Changed) -> bool:
+        """Return whether the sender had the local deletion of a key, and may have purged it."""
+        entry = self._keeper.table.get(key) if key in self._keeper.table.removed else None
+        is_old = entry is not None and entry.record.version.last.number <= changed.forgotten_ms
+        return entry is not None and is_old and self._keeper.is_known(entry)
 
     def _check_age(self, site: str, local: Version, remote: Version) -> None:
         """Raise `PostponedError` if a merge could apply a change from a very old backup a second time."""

@@ -62,7 +62,6 @@ class Greet(SiteRequest, frozen=True, array_like=True):
     run: str
     rules: bytes  # digest of its rules
     level: int = LEVEL
-    has_forgotten: bool = False  # it has purged records of deletions
 
 
 class ApplyResult(enum.Enum):
@@ -103,6 +102,7 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     to_run: str = ""  # the receiver's run, from its handshake response
     newest: int = 0  # the highest position of the sent records, which may be after `upto`
     has_gaps: bool = False  # `upto` may skip stuck keys
+    forgotten_ms: int = 0  # the newest deletion that the sender has purged under the rules of these keys
 
 
 _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode

@@ -66,7 +66,6 @@ class Receiver:
         self._on_peer_changed: Final = on_peer_changed
         self._store: Final = store
         self._forgotten: Final = forgotten
-        self._has_forgotten: Final[dict[str, bool]] = {}  # by site, from its last handshake
         self.merger: Final = Merger(lines, record_keeper, rules, clock=clock)
         self._keeper: Final = record_keeper
         self._rules: Final = rules
@@ -111,7 +110,6 @@ class Receiver:
         """Handle the handshake of another site's agent that is new or has reconnected."""
         self._check_origin(site, greet.origin)
         await self.ready.wait()
-        self._has_forgotten[site] = greet.has_forgotten
         async with self._keeper.lock:
             progress = self.progress_of(site)
             rules = self._rules.digest + greet.rules
@@ -150,7 +148,7 @@ class Receiver:
         self._check_origin(site, changed.origin)
         await self.ready.wait()
         units = decode_units(changed)
-        if self._has_forgotten.get(site):  # a key that it has written anew must not merge with a backup
+        if changed.forgotten_ms:  # a key that it has written anew must not merge with a backup
             await self._forgotten.is_checked[site].wait()
         for _ in range(TRIES_MAX):
             async with self._keeper.lock:
@@ -203,7 +201,7 @@ class Receiver:
         """
         pending, rejected = list[Sequence[Pending]](), dict[bytes, str]()
         for unit in units:
-            changes, reasons = self.merger.merge(site, changed.origin, unit)
+            changes, reasons = self.merger.merge(site, changed, unit)
             pending.append(changes)
             rejected |= reasons
         superseded = self.merger.superseded_keys(units, pending, rejected)

@@ -93,7 +93,7 @@ class ChangeRecorder:
         self._held: Final[set[bytes]] = set()  # local changes that an arbiter holds back
         self._rules: Final = rules
         self._clock: Final = clock
-        self._is_known: Final = is_known
+        self.is_known: Final = is_known
         self.identity = Identity(own)
         self.run = run
         self.table: Final = ChangeTable(rules)
@@ -419,7 +419,7 @@ class ChangeRecorder:
         if before is None and side.content.value is None:
             return None
         position, item = self.reserve_position(), self.store.copy.get(key)
-        sets = () if before is None or entry is None or self._is_known(entry) else before.sets
+        sets = () if before is None or entry is None or self.is_known(entry) else before.sets
         names = [change.site for change in side.version.changes]
         other_values = (
             {} if before is None else {name: text for name, text in before.beside.items() if name in names}

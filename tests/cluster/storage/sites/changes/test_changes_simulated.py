@@ -30,7 +30,7 @@ def test_invariants_hold_over_many_seeds() -> None:
     assert [failure[0] for seed in range(SEEDS, 60) if (failure := try_seed(seed))] == []
 
 
-@pytest.mark.parametrize("seeds", [(4, 6, 9), pytest.param(range(100), marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [(4, 6, 9, 731_037), pytest.param(range(100), marks=pytest.mark.long)])
 def test_no_restore_changes_what_the_keys_hold(seeds) -> None:
     assert [failure for seed in seeds if (failure := restores_simulation.try_seed(seed))] == []
 

@@ -20,7 +20,7 @@ from gateway.cluster.storage.sites.agent_store import NotAgentError
 from gateway.cluster.storage.sites.changes import identity
 from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
 from gateway.cluster.storage.sites.changes.comparison import differences
-from gateway.cluster.storage.sites.changes.forgotten import ForgottenDeletions
+from gateway.cluster.storage.sites.changes.forgotten import ForgottenDeletions, newest_purged
 from gateway.cluster.storage.sites.changes.ledger import Stream
 from gateway.cluster.storage.sites.changes.messages import (
     BATCH_BYTES,
@@ -97,7 +97,9 @@ class SiteSender(BatchSelector):
                 await asyncio.create_task(self._run_session(), name=f"changes for {self.site}")
             except* (SiteUnreachableError, HandshakeRequiredError, NoAnswer):
                 pass
-            except* SiteRejectedError as rejections:
+            except* NotAgentError:
+                raise
+            except* GatewayError as rejections:  # by the other site, or by this site's store
                 self.last_error = str(rejections.exceptions[0])
             await asyncio.sleep(HANDSHAKE_DELAY_S if self._peer_changed.is_set() else RETRY_DELAY_S)
 
@@ -151,8 +153,7 @@ class SiteSender(BatchSelector):
     async def _shake_hands(self) -> None:
         self._peer_changed.clear()
         self.is_compared = False
-        has_forgotten = bool(self._forgotten.times())
-        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest, has_forgotten=has_forgotten)
+        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest)
         handshake: HandshakeResponse = await self._lines.request(self.site, greet, within_s=REQUEST_TIMEOUT_S)
         if identity.has_lost_changes(self._keeper.identity, handshake.runs):
             await self._keeper.record_restore(max(handshake.runs.values()))
@@ -161,7 +162,9 @@ class SiteSender(BatchSelector):
         if handshake.retired != self._keeper.retired.digest():
             await self._keeper.retired.exchange(self._lines, self.site)
         peer = Peer(self.site, self._rules, handshake)
-        await self._check_forgotten(peer, handshake)
+        await self._forgotten.check(self.site, handshake.forgotten, partial(self._shared_entries, peer))
+        if not handshake.runs and len(self._table):  # an empty site would pass deleted keys on as its own
+            await self._forgotten.wait_for_checks(self._rules.partners())
         # A change gets its position before it is in the table. Taking the lock waits until it can be
         # compared.
         async with self._keeper.lock:
@@ -182,17 +185,6 @@ class SiteSender(BatchSelector):
             await self._compare()
         self.is_compared = not self._peer_changed.is_set()
         self._table.notify_progress()
-
-    async def _check_forgotten(self, peer: Peer, handshake: HandshakeResponse) -> None:
-        try:
-            await self._forgotten.check(self.site, handshake.forgotten, partial(self._shared_entries, peer))
-        except (NotAgentError, NoAnswer, SiteUnreachableError, SiteRejectedError):
-            raise
-        except GatewayError as error:
-            self.last_error = f"cannot set aside the keys that only the backup of this site has: {error}"
-            raise HandshakeRequiredError(self.last_error) from error
-        if not handshake.runs and len(self._table):  # an empty site would pass such keys on as its own
-            await self._forgotten.wait_for_checks(self._rules.partners())
 
     def _shared_entries(self, peer: Peer) -> dict[bytes, ChangeEntry]:
         return {
@@ -379,6 +371,7 @@ class SiteSender(BatchSelector):
             rules=self.handshake.rules,
             to_run=self.handshake.run,
             has_gaps=bool(self.stuck),
+            forgotten_ms=newest_purged(self._forgotten.times(), batch.entries),
             newest=max([entry.record.place for entry in batch.entries.values()], default=0),
         )
         return changed, transfer
