@@ -40,6 +40,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.cluster.wire.send_window.SendWindow._echoes": "the marks of one round trip and QUEUE_NS",
     "gateway.pipeline.windows.sum_corrections.SumCorrections.queue": "the corrections of the latest scans",
     "gateway.uplink.mqtt.retain_pacer.RetainPacer._blocked_until_ns": "at most one entry for each topic",
+    "gateway.uplink.mqtt.retain_pacer.RetainPacer._held": "the records that are sent within 1.25 s of pacing",
     "gateway.uplink.mqtt.retain_pacer.RetainPacer._unretained": "at most one entry for each topic",
     "drivers.iec61850.tools.report_block.SimulatedBlock.entries": "_ENTRIES_MAX, its maxlen",
     "drivers.snmp.rates.Rate._marks": "_MARKS_PER_WINDOW and two more",

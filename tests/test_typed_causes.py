@@ -41,7 +41,9 @@ LIBRARY = [
 # etcd, NATS and InfluxDB distinguish these errors only by their text.
 FOREIGN_PEER = [
     "_AUTHORIZATION_VIOLATION in reason",
-    "_BLAMES_COLUMN.search(reason)",
+    "_FULL_REASON.search(reason)",
+    "_OVER_LIMIT.search(reason)",
+    "_WRONG_COLUMN.search(reason)",
     "_BUSY not in reason",
     "_EXPIRED.search(reason)",
     "_FULL in reason",
