@@ -150,7 +150,9 @@ class PendingInstants:
         return joints
 
     def _waits(self, joint: JointEvents) -> bool:
-        joint.is_timed = joint.is_timed or any(islice(filter(self._has_times, joint.layouts), 1, None))
+        if not joint.is_timed:
+            timed = (layout for layout in joint.layouts if self._has_times(layout))
+            joint.is_timed = len(list(islice(timed, 2))) == 2
         return joint.is_timed
 
     def _open(self, joint: JointEvents, time_ns: int, now_ns: int) -> None:
