@@ -23,6 +23,7 @@ def test_a_centre_sees_only_the_switch_that_stays_in_between(tmp_path):
         await bay.command(OFF)
         await bay.move(MOVING)
         await bay.move(OFF)
+        await bay.terminate()
         await bay.move(MOVING)
         await bay.rest(2)
         assert bay.seen() == [CONFIRMED, (OFF, 11), DONE]
