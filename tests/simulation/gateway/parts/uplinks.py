@@ -15,7 +15,7 @@ from tests.simulation.gateway.parts.part import Config
 from tests.simulation.gateway.parts.remote import Remote
 from tests.simulation.gateway.peers.broker import SUBSCRIBE, BrokerConnection
 from tests.simulation.gateway.story import Site
-from tests.simulation.gateway.trace import Fault
+from tests.simulation.gateway.trace import Fault, Note
 
 
 class Uplink(Remote):
@@ -179,6 +179,7 @@ class Scada(BrokerUplink):
         if not self.is_listening or (kind == "DDATA" and self.session > 1 and device not in self._births):
             return True
         if kind == "NBIRTH":
+            self._first_readings: dict[str, Note] = {}
             self._births: dict[str, dict[int | str, tuple[str, str]]] = {}
         elif kind == "DDEATH":
             for tag, _ in self._births.pop(device, {}).values():
@@ -223,6 +224,9 @@ class Scada(BrokerUplink):
             and self._has_original_time(self.trace.arrivals[-1].number, metric.timestamp)
         ):
             self.world.note(self.name, "first reading", self.trace.arrivals[-1])
+            self._first_readings[tag] = self.trace.notes[-1]
+        elif not is_birth and (note := self._first_readings.pop(tag, None)) and metric.is_historical:
+            self.trace.notes.remove(note)  # a backlog follows the birth, and must have that reading too
 
     def _is_new_node(self) -> bool:
         """Return whether the uplink has sent no DDATA since its last start."""
