@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -49,8 +50,10 @@ class Handler(Protocol):
         """Return the response to a request that cannot be read."""
         ...
 
-    async def handle(self, head: RequestHead, body: bytes, peer: str) -> Response:
-        """Return the response to a complete request."""
+    async def handle(
+        self, head: RequestHead, body: bytes, peer: str, has_closed: Callable[[], bool]
+    ) -> Response:
+        """Return the response to a complete request. `has_closed` tells whether its sender has closed."""
         ...
 
 
@@ -100,7 +103,9 @@ class ServerConnection(BufferedSession[Any]):
 
     async def _handle(self, head: RequestHead, body: bytes) -> None:
         try:
-            response = await self._handler.handle(head, body, self._connection.peer.host)
+            response = await self._handler.handle(
+                head, body, self._connection.peer.host, lambda: self._is_half_closed
+            )
         except asyncio.CancelledError:  # otherwise the listener would wait for this response
             self._respond(_STOPPING, close=True)
             self._connection.flush()
@@ -138,5 +143,6 @@ class ServerConnection(BufferedSession[Any]):
     def link_events(self, events: list[Any]) -> None:
         """Do nothing: there are no events."""
 
-    def link_down(self, reason: str) -> None:
+    def link_down(self, reason: str) -> None:  # noqa: ARG002
         """Let a complete request finish: some senders close without waiting for the response."""
+        self._is_half_closed = True

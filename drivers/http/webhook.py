@@ -8,7 +8,7 @@ import contextlib
 import hmac
 import logging
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
@@ -47,6 +47,8 @@ from gateway.kit.messages.selection import TooLargeError
 COMMIT_TIMEOUT_S: Final = 20.0
 _IDLE_NS: Final = 300 * NS_PER_S
 _WARNING_NS: Final = 300 * NS_PER_S  # how long the status shows a rejected request
+_LATE_NS: Final = NS_PER_S // 2  # a sender that closes sooner has not waited for a response
+_STALL_NS: Final = NS_PER_S // 5
 _RECORDS_PER_SLICE: Final = 200  # records between two iterations of the event loop
 _LOSING_STATUSES: Final = frozenset({400, 404, 405, 413})  # a retry cannot deliver these values
 _BLOCKED: Final = "the gateway's storage is full or not writable"
@@ -101,6 +103,7 @@ class Webhook(ReadOnlyDriver):
         self._ignored: Final = IgnoredInput(parts.link.name, clock)
         self._rejections: Final = Counter[str]()
         self._warning = "", 0  # the text, and the monotonic time until which it is shown
+        self._stalled_ns = -NS_PER_S  # the end of the last stall, during which requests waited unread
         self._tasks = asyncio.TaskGroup()
         self._listener: Final = Listener(
             parts.link.name, model.listen.host, model.listen.port, clock=clock,
@@ -158,9 +161,12 @@ class Webhook(ReadOnlyDriver):
 
     async def _mark_stale_tags(self) -> None:
         while True:
+            due_ns = self._clock.monotonic_ns() + NS_PER_S
             await asyncio.sleep(1)
+            if (now_ns := self._clock.monotonic_ns()) > due_ns + _STALL_NS:
+                self._stalled_ns = now_ns
             if not self._sink.is_blocked():
-                wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
+                wall_ns = self._clock.wall_ns()
                 for device in self._devices.values():
                     for batch in device.expire(wall_ns=wall_ns, now_ns=now_ns):
                         self._sink.put(batch)
@@ -241,8 +247,11 @@ class Webhook(ReadOnlyDriver):
             _log.warning("webhook request rejected (logged once per peer)", extra=facts)
         return Response(status, {"error": reason}, _EXTRA_FIELDS.get(status, ()))
 
-    async def handle(self, head: RequestHead, body: bytes, peer: str) -> Response:
+    async def handle(
+        self, head: RequestHead, body: bytes, peer: str, has_closed: Callable[[], bool]
+    ) -> Response:
         """Store the values of a request. Status 200 means that they are on disk."""
+        began_ns = self._clock.monotonic_ns()
         await self._knows_earlier_requests.wait()
         if self._counts["in progress"] >= self._parts.model.connections_max:
             # their senders have disconnected
@@ -256,17 +265,23 @@ class Webhook(ReadOnlyDriver):
             body = decompress(body, head.headers, self.body_bytes_max)
             self.bodies[path] = body, self._clock.monotonic_ns()
             router = self._parts.routers.get(path)  # None if the path's devices have no tags yet
-            attempt = self._retries.attempt(path, head.headers.get("idempotency-key", ""), body)
+            key = head.headers.get("idempotency-key", "")
+            attempt = self._retries.attempt(path, key, body)
             records = (
                 [(None, (), False)] if router is None else router.route(body, self._note_missing_records)
             )
             response = await self._store(records, attempt, peer)
-            self._retries.end(attempt, is_answered=response.status == HTTPStatus.OK)
+            has_timed_out = not key and has_closed() and self._is_late(began_ns)
+            self._retries.end(attempt, is_answered=response.status == HTTPStatus.OK and not has_timed_out)
             return response
         except PayloadError as error:
             return self.reject(413 if isinstance(error, TooLargeError) else 400, f"{path}: {error}", peer)
         finally:
             self._counts["in progress"] -= 1
+
+    def _is_late(self, began_ns: int) -> bool:
+        """Return whether a request may have waited for so long that its sender has given up."""
+        return began_ns < max(self._stalled_ns + NS_PER_S, self._clock.monotonic_ns() - _LATE_NS)
 
     def _note_missing_records(self, name: str) -> None:
         self._devices[name].note_missing_records()

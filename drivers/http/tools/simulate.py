@@ -143,7 +143,9 @@ class SimulatedLink:
         """Return an error response."""
         return Response(status, {"error": reason})
 
-    async def handle(self, head: RequestHead, body: bytes, peer: str) -> Response:  # noqa: ARG002
+    async def handle(
+        self, head: RequestHead, body: bytes, peer: str, has_closed: Callable[[], bool]  # noqa: ARG002
+    ) -> Response:  # fmt: skip
         """Return the body of the devices at the request's target."""
         plans = [plan for plan in self.parts.devices.values() if plan.target == head.target]
         return Response(200, self.body(plans)) if plans else self.reject(404, "no device has this path", peer)

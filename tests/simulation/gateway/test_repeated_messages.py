@@ -61,14 +61,17 @@ class Poster(Scanner):
         config["links"]["tool"] = {"driver": "http", "listen": f"127.0.0.1:{PORT}", "token_file": "token"}
         del config["devices"]["tool"]["topic"]
 
-    async def post(self, serial, key=""):
+    async def post(self, serial, key="", *, patience_s=None):
         body = json.dumps({"serial": serial, "force": 1})
         head = f"POST /tool HTTP/1.1\r\nHost: gw\r\nX-Api-Key: {TOKEN}\r\nContent-Length: {len(body)}\r\n"
         head += f"Idempotency-Key: {key}\r\n" if key else ""
         reader, writer = await asyncio.open_connection("127.0.0.1", PORT)
         with closing(writer):
             writer.write(f"{head}\r\n{body}".encode())
-            assert b" 200 " in await reader.readline()
+            if patience_s is None:
+                assert b" 200 " in await reader.readline()
+            else:
+                await asyncio.sleep(patience_s)
         await asyncio.sleep(0.05)
 
 
@@ -183,6 +186,40 @@ def test_a_request_that_is_repeated_before_its_response_is_marked(tmp_path):
             await line.post(1)
             await asyncio.sleep(1)
             assert line.recorded() == [(1, False), (1, True), (1, False)]
+
+    run(story())
+
+
+@pytest.mark.parametrize("cause", ["pause", "slow disk"])
+@pytest.mark.parametrize("key", ["part-1", ""])
+def test_a_retry_after_the_timeout_of_its_sender_is_marked_or_dropped(tmp_path, key, cause):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            machine = line.world.machine
+            usual_delay_s = machine.job_delay_s
+            if cause == "pause":
+                machine.pause()
+            else:
+                machine.job_delay_s = lambda _name, _chance: 3
+            await line.post(1, key, patience_s=2)
+            machine.job_delay_s = usual_delay_s
+            machine.resume()
+            await asyncio.sleep(8)
+            for _ in range(2):
+                await line.post(1, key)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, False)] + [(1, True), (1, False)] * (not key)
+
+    run(story())
+
+
+def test_equal_requests_of_a_sender_that_never_waits_are_good(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            for _ in range(3):
+                await line.post(1, patience_s=0)
+                await asyncio.sleep(1)
+            assert line.recorded() == [(1, False)] * 3
 
     run(story())
 
