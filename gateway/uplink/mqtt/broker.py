@@ -42,6 +42,7 @@ class BrokerConnection(msgspec.Struct, frozen=True, kw_only=True):
     session: ClientSession
     clock: Clock
     password: Callable[[], bytes | None]  # called for each CONNECT; None keeps the session's password
+    will: Callable[[], Will | None] = lambda: None  # called for each CONNECT
 
 
 def create_endpoint(
@@ -71,7 +72,6 @@ def create_session(
     access: Credentials,
     *,
     client_id: str,
-    will: Will | None,
     username: str | None = None,
 ) -> ClientSession:
     """Create a session that starts clean on each connection.
@@ -87,7 +87,6 @@ def create_session(
             keep_alive_s=model.keep_alive_ns // 1_000_000_000,
             username=model.username or username,
             password=access.password,
-            will=will,
             receive_maximum=_RECEIVE_MAXIMUM,
             in_flight_max=model.max_in_flight,
             outgoing_packet_size_max=model.max_packet_bytes or PACKET_BYTES_MAX,

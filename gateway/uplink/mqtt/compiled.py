@@ -148,7 +148,6 @@ class CompiledMqtt:
         name, model, host = self._name, self._model, self._model.url.address.host
         status_topic = model.status_topic(*self._gateway)
         offline_status = {"state": "offline", "reason": "connection lost", "gateway": self._gateway[0]}
-        will = Will(topic=status_topic, payload=msgspec.json.encode(offline_status), qos=1, retain=True)
         username = sas.user_name(host, client_id) if model.cloud is PRESETS["azure-iot-hub"] else None
 
         def password() -> bytes | None:
@@ -157,18 +156,17 @@ class CompiledMqtt:
                 return credentials().password
             return sas.token(key, host=host, client_id=client_id, now_s=clock.wall_ns() // 1_000_000_000)
 
+        def will() -> Will | None:
+            payload = msgspec.json.encode(offline_status | {"connected": clock.wall_ns() // 1_000_000})
+            return Will(topic=status_topic, payload=payload, qos=1, retain=True) if has_will else None
+
         return BrokerConnection(
             name=name,
             endpoint=create_endpoint(name, model, opener, clock, has_attempts=has_attempts),
-            session=create_session(
-                model,
-                credentials(),
-                client_id=client_id,
-                will=will if has_will else None,
-                username=username,
-            ),
+            session=create_session(model, credentials(), client_id=client_id, username=username),
             clock=clock,
             password=password,
+            will=will,
         )
 
 

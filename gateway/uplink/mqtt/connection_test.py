@@ -51,7 +51,6 @@ async def _test_broker(test: ConnectionTest, url: BrokerUrl, access: Credentials
         model.model_copy(update={"client_id": client_id}),
         access,
         client_id=client_id,
-        will=None,
         username=sas.user_name(host, client_id) if model.cloud is _AZURE else None,
     )
     password = access.password

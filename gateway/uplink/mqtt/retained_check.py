@@ -11,9 +11,10 @@ from typing import Final
 
 from gateway.core.clock import NS_PER_S
 from gateway.kit.mqtt.wire.events import Message
-from gateway.kit.mqtt.wire.packets import Subscription
+from gateway.kit.mqtt.wire.packets import Subscription, Will
 
 WAIT_NS: Final = 2 * NS_PER_S  # for the retained status, once the subscriptions have their responses
+_ANY_OFFLINE: Final = b'{"state":"offline"'
 
 
 class RetainedCheck:
@@ -21,6 +22,8 @@ class RetainedCheck:
 
     def __init__(self, status_topic: str, now_ns: int) -> None:
         self._topic: Final = status_topic
+        self.will: Will | None = None  # of the current connection, unless that ends with a status
+        self._last_status = _ANY_OFFLINE  # how the previous connection's offline status begins
         self._lost_ns = now_ns  # when the previous connection ended; later values are still to be sent
         self._is_open = False  # the check has no result yet
         self._is_subscribed = False
@@ -29,6 +32,7 @@ class RetainedCheck:
     def link_down(self, now_ns: int) -> None:
         """Note the end of a connection."""
         self._lost_ns = now_ns
+        self._last_status = _ANY_OFFLINE if self.will is None else self.will.payload
 
     def start(self, now_ns: int, *, has_values: bool) -> tuple[Subscription, ...]:
         """Begin the check on a new connection, and return what to subscribe to before the status is sent."""
@@ -41,7 +45,7 @@ class RetainedCheck:
         """Return whether a message is the status."""
         if not self._is_subscribed or message.topic != self._topic:
             return False
-        if message.retain and message.payload.startswith(b'{"state":"offline"'):
+        if message.retain and message.payload.startswith(self._last_status):
             self._is_open = False
         return True
 

@@ -127,6 +127,7 @@ class MqttUplink:
         self._on_command = settings.on_command
         self._ports: Final = ports
         self._password = connection.password
+        self._will: Final = connection.will
         self._password_ends_ns = settings.password_ends_ns
         self._announcements: Final = (
             Announcements(lambda: None, lambda: False)
@@ -351,13 +352,15 @@ class MqttUplink:
     def link_up(self) -> None:
         """Send CONNECT on the new connection."""
         self._connect_sent_ns = self._clock.monotonic_ns()
-        self.session.connect(self._connect_sent_ns, password=self._password())
+        will = self._retained_check.will = self._will()
+        self.session.connect(self._connect_sent_ns, will=will, password=self._password())
 
     def link_closing(self) -> None:
         """Publish the offline status and send DISCONNECT. If the window is full, rely on the will instead."""
         if self.session.state is not State.CONNECTED:
             return
         if not self._messages.status_topic or self._messages.publish_status("offline", reason="stopped"):
+            self._retained_check.will = None
             self.session.disconnect()
         elif self.session.version is Version.V5:
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)

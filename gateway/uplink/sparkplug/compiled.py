@@ -102,7 +102,7 @@ class CompiledSparkplug:
         connection = BrokerConnection(
             name=name,
             endpoint=create_endpoint(name, model, BdSeqOpener(opener, bd_seq), ports.clock),
-            session=create_session(model, access, client_id=client_id, will=None),
+            session=create_session(model, access, client_id=client_id),
             clock=ports.clock,
             password=lambda: opener.access.password,
         )

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, closing, suppress
 
 from tests.simulation.gateway.machine import Machine
 from tests.simulation.gateway.network import Network
-from tests.simulation.gateway.peers.broker import SUBSCRIBE, BrokerConnection
+from tests.simulation.gateway.peers.broker import CONNECT, SUBSCRIBE, BrokerConnection
 
 STATUS = "gateway/gw/status"
 
@@ -18,7 +18,7 @@ class RetainingBroker:
 
     def __init__(self):
         self.retained, self.messages, self.may_read_status = {}, [], True
-        self._connection = None
+        self._connection = self._will = None
 
     async def serve(self, reader, writer):
         connection = self._connection = BrokerConnection(writer, self._on_message)
@@ -28,8 +28,7 @@ class RetainingBroker:
                 await connection.serve_packet(reader)
 
     def disconnect(self, *, loses_retained):
-        will = b'{"state":"offline","reason":"connection lost"}'
-        self.retained = {} if loses_retained else self.retained | {STATUS: will}
+        self.retained = {} if loses_retained else self.retained | {STATUS: self._will}
         self._connection.writer.close()
 
     def _on_message(self, topic, payload):
@@ -39,7 +38,9 @@ class RetainingBroker:
             self.messages.append((topic, json.loads(payload)))
         return True
 
-    def _after_packet(self, kind, _body):
+    def _after_packet(self, kind, body):
+        if kind == CONNECT:
+            self._will = body[body.find(b'{"state"') :]
         if kind == SUBSCRIBE and self.may_read_status and STATUS in self.retained:
             self._connection.publish(STATUS, self.retained[STATUS], retain=True)
 

@@ -51,6 +51,23 @@ def test_a_retained_message_is_restored_unless_the_broker_is_known_to_have_it(tm
     run(story())
 
 
+def test_a_retained_message_is_restored_if_the_broker_returns_to_an_earlier_save(tmp_path):
+    async def story():
+        scanner = LineDevice()
+        async with SmallSite(tmp_path, SCANNER).running({4001: scanner.serve}) as site:
+            await scanner.send(1)
+            site.broker.disconnect(loses_retained=False)
+            saved = dict(site.broker.retained)
+            await asyncio.sleep(30)
+            await scanner.send(3)
+            site.broker.disconnect(loses_retained=True)
+            site.broker.retained = saved
+            await asyncio.sleep(30)
+            assert json.loads(site.broker.retained["code"])["v"] == 3
+
+    run(story())
+
+
 def test_a_paced_value_is_retained_after_a_crash(tmp_path, monkeypatch):
     settings = compiled.MqttSettings
     paced = partial(msgspec.structs.replace, retain_interval_ns=60 * 10**9)  # longer than a cursor waits

@@ -28,7 +28,7 @@ def test_mosquitto_delivers_all_commands_that_can_wait_before_any_is_acknowledge
     with mosquitto(tmp_path) as broker, socket.create_connection((broker.host, broker.port), 10) as line:
         url = f"mqtt://{broker.host}:{broker.port}"
         model = MqttUplink.model_validate({"kind": "mqtt", "url": url})
-        session = create_session(model, Credentials(None, None, ""), client_id="gw", will=None)
+        session = create_session(model, Credentials(None, None, ""), client_id="gw")
         session.connect(0)
         receive(Connected)
         session.subscribe([Subscription(filter="c", qos=1)], 0)
