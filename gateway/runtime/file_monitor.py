@@ -53,9 +53,9 @@ class FileMonitor(MonitoredPart):
         clock: Clock,
         worker: Worker,
         is_on_probation: Callable[[], bool],
-        retry: Callable[[], None],
+        retry: Callable[[], bool],
     ) -> None:
-        """`retry()` requests a reload in which the stopped connections may stay stopped."""
+        """`retry()` requests a reload in which the stopped connections may stay stopped, or is false."""
         self._compiled: Final = compiled
         self._clock: Final = clock
         self._worker: Final = worker
@@ -106,8 +106,7 @@ class FileMonitor(MonitoredPart):
             self._warnings, self._renewals = warnings, sample.renewals
             state = (sample.changed, sample.failures)
             if sample.changed and not (sample.is_edited or sample.blocking_file) and state != self._tried:
-                self._tried = state
-                self._retry()
+                self._tried = state if self._retry() else None
         self._schedule()
 
     def _describe(self, sample: _Sample) -> tuple[str, ...]:

@@ -114,9 +114,15 @@ class Reloader:
         if self._is_enabled and self.requested == 1:
             self._launch()
 
-    def retry_stopped(self) -> None:
-        """Schedule a reload that starts the stopped connections whose files have become usable."""
+    def retry_stopped(self) -> bool:
+        """Schedule a reload that starts the stopped connections whose files have become usable.
+
+        Return False during another reload, which would reject this one for any connection that stays stopped.
+        """
+        if self.requested:
+            return False
         self.request(is_discovery=True)
+        return True
 
     def _launch(self) -> None:
         with self._unsaved.collecting():  # a request from a thread's callback lacks the gateway's context

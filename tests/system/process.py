@@ -243,8 +243,11 @@ class Gateway:
         return [msgspec.json.decode(line) for line in complete.splitlines()]
 
     def await_connected(self, name: str = "broker") -> None:
-        """Wait until the uplink is connected."""
-        until(lambda: self.uplink(name)["state"] == "up", f"uplink {name} up")
+        """Wait until the uplink is connected. The status lacks it while a reload replaces it."""
+        until(
+            lambda: any((item["name"], item["state"]) == (name, "up") for item in self.status()["uplinks"]),
+            f"uplink {name} up",
+        )
 
 
 class Stored(NamedTuple):

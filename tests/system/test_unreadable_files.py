@@ -30,6 +30,13 @@ IMPATIENT = (
     "from gateway.cli.main import main; main()"
 )
 
+# A check of the files then waits behind a reload's compilation, and ends before that reload does.
+SLOW = (
+    "import time, gateway.runtime.file_monitor as m; from gateway.runtime.config_loader import ConfigLoader as L\n"
+    "slow = lambda work: lambda *items, **keys: time.sleep(1.5) or work(*items, **keys)\n"
+    "m._take_sample, L.load = slow(m._take_sample), slow(L.load)\n"
+)
+
 
 class Site:
     """A Modbus device, an MQTT link and an MQTT uplink. The last two have a password each."""
@@ -114,6 +121,16 @@ def test_connections_stop_alone_and_start_when_repaired(
     assert "stopped" not in site.warnings()
     assert plant.accepted == 1, "the other link has kept its connection"
     assert gateway.uplink()["reconnects_total"] <= 1
+
+
+def test_a_repair_during_a_rejected_reload_starts_the_connection(site: Site) -> None:
+    site.gateway._program = ("-c", SLOW + IMPATIENT)
+    site.uplink_password.chmod(0)
+    site.link_password.unlink()
+    site.gateway.start(*UNPRIVILEGED)
+    assert "the previous one stays active" in site.gateway.reload()
+    site.uplink_password.chmod(0o600)
+    site.gateway.await_connected()
 
 
 @pytest.mark.parametrize("running", ["link", "uplink"])
