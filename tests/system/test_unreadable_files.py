@@ -32,7 +32,8 @@ IMPATIENT = (
 
 # A check of the files then waits behind a reload's compilation, and ends before that reload does.
 SLOW = (
-    "import time, gateway.runtime.file_monitor as m; from gateway.runtime.config_loader import ConfigLoader as L\n"
+    "import time, gateway.runtime.file_monitor as m\n"
+    "from gateway.runtime.config_loader import ConfigLoader as L\n"
     "slow = lambda work: lambda *items, **keys: time.sleep(1.5) or work(*items, **keys)\n"
     "m._take_sample, L.load = slow(m._take_sample), slow(L.load)\n"
 )

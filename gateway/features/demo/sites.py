@@ -169,7 +169,7 @@ class _Demo:
 
     def _show_failover(self) -> None:
         self._heading("Failover: north leads, and west is the witness", "orders")
-        confirmed_s = []
+        confirmed_s, began_s = [], time.monotonic()
         for number in range(100):
             self._wait(lambda: self._put("north", f"orders/{number}"))  # noqa: B023
             confirmed_s.append(time.monotonic())
@@ -178,10 +178,10 @@ class _Demo:
         self._report(f"north confirmed {len(confirmed_s)} orders, and is killed; south tries to write")
         self._wait(lambda: self._put("south", "orders/next"))
         last_s, outage_s = confirmed_s[-1], time.monotonic() - confirmed_s[-1]
-        lost_s = [at_s for at, at_s in enumerate(confirmed_s) if not self._get("south", f"orders/{at}").value]
-        lag_s = last_s - min(lost_s, default=last_s)
+        lost = [at for at in range(len(confirmed_s)) if not self._get("south", f"orders/{at}").value]
+        lag_s = last_s - [began_s, *confirmed_s][min(lost, default=-1)]  # since the last order before a gap
         self._report(f"RTO {outage_s:.1f} s: after this time, south led and had confirmed a write")
-        self._report(f"RPO {lag_s:.2f} s: south lacks {len(lost_s)} of the orders; `send: wait` loses none")
+        self._report(f"RPO {lag_s:.3f} s: south lacks {len(lost)} of these orders; `send: wait` loses none")
 
     def _heading(self, title: str, *prefixes: str) -> None:
         echo(f"\n{title}")

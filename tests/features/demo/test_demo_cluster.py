@@ -95,7 +95,9 @@ def test_sites_show_policies_a_rollback_and_a_failover() -> None:
     alarm_s, picture_s = map(float, re.findall(r"reached south after (\S+) s", text))
     assert alarm_s < picture_s
     assert 5 < float(re.findall(r"RTO +(\S+) s", text)[0]) < scaled_timeout(45)
-    assert float(re.findall(r"RPO +(\S+) s", text)[0]) < 10
+    [(rpo_s, lost)] = re.findall(r"RPO +(\S+) s: south lacks (\d+)", text)
+    assert float(rpo_s) < 10
+    assert bool(float(rpo_s)) == bool(int(lost))
 
 
 def test_sites_take_no_other_option():

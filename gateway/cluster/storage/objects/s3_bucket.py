@@ -74,7 +74,7 @@ class S3Bucket:
         body = self._request("PUT", name, headers=headers, may_be_absent=True)
         # S3 may send status 200 and then report an error in the body
         if body is not None and b"<Error>" in body:
-            raise self._error_for(200, body)
+            raise self._error_for("PUT", 200, body)
         return body is not None
 
     def remove(self, name: str) -> None:
@@ -133,7 +133,7 @@ class S3Bucket:
                     return None
                 is_transient = status in _RETRIED_STATUSES or b"<Code>RequestTimeout</Code>" in body
                 if not is_transient or not retries_left or _FULL.search(body):
-                    raise self._error_for(status, body)
+                    raise self._error_for(method if name else "LIST", status, body)
                 self._drop_connection()  # the server may not have read the whole request
             time.sleep(0.1 * (self._tries - retries_left))
         raise AssertionError
@@ -157,12 +157,12 @@ class S3Bucket:
         if connection is not None:
             connection.close()
 
-    def _error_for(self, status: int, body: bytes) -> StorageError:
+    def _error_for(self, action: str, status: int, body: bytes) -> StorageError:
         matched = _REASON.search(body)
         parts = [part.decode(errors="replace") for part in matched.groups() if part] if matched else []
         reason = unescape(": ".join(parts))
         kind = StorageFull if status == 507 or _FULL.search(body) else StorageError
-        return kind(f"{self._settings.url} rejected the request: {reason or f'status {status}'}")
+        return kind(f"{self._settings.url} rejected a {action} request: {reason or f'status {status}'}")
 
     def _sign_headers(
         self, method: str, path: str, query: str, data: bytes, headers: Mapping[str, str]
