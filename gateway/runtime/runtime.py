@@ -359,7 +359,7 @@ class Gateway:
             site=compiled.site,
             inputs=TagInputs(compiled.virtual, compiled.windows),
             crashes=self._crashes.problems,
-            receivers=core.deliveries.ledger.accounts,
+            receivers=core.deliveries.accounts,
         )
         loader = ConfigLoader(
             self._config,

@@ -14,6 +14,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.config.site import PublishRule, Site
 from gateway.core.bounded import QueueLevel
 from gateway.core.formatting import first_few
+from gateway.core.health.accounting import Account
 from gateway.core.point import Layout, Priority
 from gateway.core.probation import Probation
 from gateway.core.service import BacklogEntry, MonitoredPart, ServiceHealth
@@ -479,6 +480,10 @@ class Deliveries(MonitoredPart):
             if delivery.kept.rule is not None or delivery.kept.events is not None:
                 counts[delivery.kept.taker] += delivery.outbox.backlog
         return [BacklogEntry("uplink", name, count) for name, count in counts.items() if count]
+
+    def accounts(self) -> tuple[Account, ...]:
+        """Return the accounts of all receivers, and of the listeners that have missed records."""
+        return (*self.ledger.accounts(), *self.listeners.accounts(self.consumers.label))
 
     def health(self) -> ServiceHealth:
         """Warn about each backlog that no consumer delivers, and name the rows that a crash can lose."""

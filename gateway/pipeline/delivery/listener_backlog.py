@@ -43,14 +43,18 @@ class _Sample(NamedTuple):
 class _Progress(Acknowledged):
     """The cursor of a repetition. It is not stored, because the listener confirms nothing."""
 
-    def __init__(self, cursor: Cursor) -> None:
+    def __init__(self, cursor: Cursor, records: int) -> None:
         super().__init__(cursor.low, cursor.ranges)
+        self.records: Final = records  # to be sent
+        self.sent = 0
         self._cursor: Final = cursor
 
     def acknowledge(self, after: Position, upto: Position) -> None:
+        self.sent += 1
         self.add(after, upto)
 
-    skip = acknowledge
+    def skip(self, after: Position, upto: Position) -> None:
+        self.add(after, upto)
 
     def is_acknowledged(self, position: Position) -> bool:
         return position in self or self._cursor.is_acknowledged(position)
@@ -105,6 +109,21 @@ class ListenerBacklog:
         """Whether records wait that must be sent again."""
         return bool(self.cursor.waiting) and self.cursor.low < self.missed_upto
 
+    @property
+    def resent(self) -> int:
+        """The number of records that the current repetition has sent."""
+        return 0 if self._repetition is None else self._repetition[1].sent
+
+    @property
+    def unsent(self) -> int:
+        """The number of missed records that are still to be sent. It can include a few seconds of others."""
+        if not self.has_missed:
+            return 0
+        if self._repetition is None:
+            return sum(part.records for part in self.cursor.backlog.slices if part.after < self.missed_upto)
+        outbox, progress = self._repetition
+        return 0 if outbox.is_done else min(max(1, progress.records - progress.sent), self.cursor.waiting)
+
     def set_session(self, session: int | None) -> bool:
         """Record the listener's session, or None if it is offline. Return whether that is a change."""
         if session == self.session:
@@ -155,7 +174,7 @@ class ListenerBacklog:
                 for after, upto in unacknowledged_ranges(self.cursor, self.missed_upto)
                 if after < self.missed_upto
             ]
-            progress = _Progress(self.cursor)
+            progress = _Progress(self.cursor, self.unsent)
             self._repetition = open_outbox(self, progress, holes), progress
         if (entry := self._repetition[0].take()) is None:
             return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -14,6 +15,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import StorageError
 from gateway.core.formatting import format_count
+from gateway.core.health.accounting import Account, ReceiverKind, RecordCounts
 from gateway.core.point import Priority
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.state_file import StateFile, as_json
@@ -146,8 +148,21 @@ class Listeners:
         known = {(item.name, name): item for item in self._uplinks.values() for name in item.names()}
         if (uplink, listener) not in known:
             expected = ", ".join(f"{name} of {owner}" for owner, name in known) or "none, as no host was seen"
-            raise ValueError(f"found the host {listener} of the uplink {uplink}, expected {expected}")
+            raise ValueError(f"the uplink {uplink} knows no host {listener}; expected {expected}")
         return known[uplink, listener]
+
+    def accounts(self, label: Callable[[str], str]) -> Iterator[Account]:
+        """Yield an account for each rule and listener to which records are owed. `label` names a stream."""
+        owed, resent = Counter[str](), Counter[str]()
+        for uplink in self._uplinks.values():
+            for backlog in uplink.backlogs:
+                name = _cursor_name(label(backlog.stream), backlog.listener)
+                owed[name] += uplink.owed(backlog)
+                resent[name] += backlog.resent
+        for name, waiting in (+owed).items():
+            counts = RecordCounts()
+            counts.accepted, counts.delivered = resent[name] + waiting, resent[name]
+            yield counts.account(ReceiverKind.RULE, name, waiting=waiting)
 
     def warnings(self) -> Iterator[str]:
         """Describe each absent listener for which records wait."""
@@ -308,8 +323,14 @@ class UplinkListeners:
             if name not in present and (is_serving or not self.is_configured)
         }
 
+    def owed(self, backlog: ListenerBacklog) -> int:
+        """Return the number of records that a listener lacks. The others are kept only in case it fails."""
+        if backlog.session is None or (self._present is not None and backlog.listener not in self._present):
+            return 0 if backlog.cursor.is_spare else backlog.cursor.waiting
+        return backlog.unsent
+
     async def forget(self, listener: str) -> int:
-        """Discard a listener's backlog, and return its number of records. Raises `StorageError`.
+        """Discard a listener's backlog, and return how many records it was owed. Raises `StorageError`.
 
         A listener that is present stays known.
         """
@@ -325,8 +346,9 @@ class UplinkListeners:
         return records
 
     def _remove(self, backlog: ListenerBacklog) -> int:
-        """Remove a backlog. The records that the listener has missed are listed as a loss, and counted."""
-        records = 0 if backlog.cursor.is_spare else backlog.cursor.waiting
+        """Remove a backlog. The records that the listener is owed are listed as a loss, and counted."""
+        records = self.owed(backlog)
+        backlog.cursor.discard(records)
         backlog.close()
         self.backlogs.remove(backlog)
         self._owner.journal.remove_cursor(backlog.cursor.name, lane=backlog.lane)

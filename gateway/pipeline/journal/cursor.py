@@ -153,6 +153,11 @@ class Cursor:
         self.skip_to(position)
         self._count_dropped(cause, 0 if self.is_spare else lost, position)
 
+    def discard(self, count: int) -> None:
+        """Count some waiting records as discarded, before the cursor is removed. The others are no loss."""
+        self.is_spare = True
+        self._count_dropped(LossCause.DISCARDED, count, self.low)
+
     def record_missing(self, count: int, upto: Position) -> None:
         """Count undelivered records that are missing from the disk as dropped."""
         self.accepted += count

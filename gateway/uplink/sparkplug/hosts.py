@@ -16,6 +16,8 @@ from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 _RECORDS_PER_S: Final = 100
 _BURST: Final = 500  # fewer historical records do not fill a broker's queue, such as mosquitto's 1,000
 _QUIET_S: Final = 60  # without historical records; then a burst is over
+_RETURN_S: Final = 10  # a host that has just come online requests a rebirth as a matter of routine
+_DRAIN_S: Final = 60  # after an overrun, the broker's queue is still full and may drop more
 
 
 class Hosts:
@@ -30,10 +32,12 @@ class Hosts:
         self._primary: Final = primary
         self._credit, self._share = 0.0, 1.0
         self._burst, self._quiet_s = 0, 0
+        self._returning_s, self._draining_s = 0, 0  # the seconds that are left
 
     def each_second(self) -> None:
         """Allow further missed records."""
         self._credit = self._share * _RECORDS_PER_S
+        self._returning_s, self._draining_s = max(0, self._returning_s - 1), max(0, self._draining_s - 1)
         self._quiet_s += 1
         if self._quiet_s >= _QUIET_S:
             self._burst, self._share = 0, 1.0
@@ -52,9 +56,11 @@ class Hosts:
         return entry
 
     def on_rebirth_request(self) -> None:
-        """Send a backlog again if a host may have found a gap in it."""
-        if self._burst >= _BURST:
-            self._burst, self._share = 0, max(self._share / 2, 1 / _RECORDS_PER_S)
+        """Send a backlog again if a host may have found a gap in it. Only an overrun lowers the rate."""
+        if self._burst >= _BURST and not self._returning_s:
+            self._burst, self._draining_s = 0, _DRAIN_S
+            self._share = max(self._share / 2, 1 / _RECORDS_PER_S)
+        if self._burst >= _BURST or self._draining_s:
             self.queue.repeat()
 
     def is_state(self, topic: str) -> bool:
@@ -71,7 +77,10 @@ class Hosts:
         if session is not None and before is None and not message.retain:
             self.queue.announce(host, None)  # it was absent, even if it uses the same timestamp again
         self.queue.announce(host, session, is_stored=message.retain)
-        return session not in {None, before} and not message.retain
+        if session in {None, before}:
+            return False
+        self._returning_s = _RETURN_S
+        return not message.retain
 
     def _parse(self, payload: bytes) -> HostState | None:
         if not self._is_untimed:

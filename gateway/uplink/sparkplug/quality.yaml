@@ -26,11 +26,11 @@ uplink:
     remedy: "Enlarge the broker's queue (`max_queued_messages` in Mosquitto). Send values that must not be lost through another kind of uplink too."
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
-  by default, rules that forbid DDATA or change during a connection are reported: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py]}
+  by default, rules that forbid DDATA or change during a connection are reported: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/simulation/gateway/test_host_gaps.py]}
   by default, values that the rules forbid as DDATA are kept:
     status: exempt
     risk: lost
-    when: "If the broker's access rules allow births but forbid DDATA, the values are lost. The status reports that within 12 minutes, unless the DDATA of another device passes."
+    when: "If the broker's access rules allow births but forbid DDATA, the values are lost. The status reports that within 12 minutes, unless the DDATA of another device passes. It is only a note if the broker has never echoed DDATA and no host requests rebirths."
     remedy: "Set [`echo: true`](../send/sparkplug.md#access-rules), which doubles the traffic."
     why: "QoS 0 has no acknowledgement, and a missing echo of DDATA may only mean that the node cannot read it"
   without read access, a single forbidden topic is detected:

@@ -437,8 +437,11 @@ class SparkplugUplink:
                 )
         except PoisonInputError as error:
             events = [RejectedMetric("", str(error))]
-        if self._hosts is not None and self.node.rebirth_requests > rebirth_requests:
-            self._hosts.on_rebirth_request()
+        if self.node.rebirth_requests > rebirth_requests:
+            if self._hosts is not None:
+                self._hosts.on_rebirth_request()
+            if self._probe is not None:
+                self._probe.on_rebirth_request(now_ns)
         requests = []
         for event in events:
             if isinstance(event, HostOffline):
@@ -546,6 +549,8 @@ class SparkplugUplink:
         self._published_failures = failures
         if is_due and (message := self._publisher.node_data()):
             self._sender.out.append((message, None))
+            if self._probe is not None:
+                self._probe.on_node_data(now_ns)
 
     def _check_rebirth(self, now_ns: int) -> None:
         if self._has_rival:  # this gateway still has the role, so hosts must return to its session

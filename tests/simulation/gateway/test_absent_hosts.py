@@ -68,6 +68,7 @@ def test_a_backlog_that_overruns_the_host_is_sent_again_more_slowly(tmp_path, mo
     """The broker drops a part of the first attempt, and the host notices the gap."""
     monkeypatch.setattr("gateway.uplink.sparkplug.hosts._BURST", 30)
     monkeypatch.setattr("gateway.uplink.sparkplug.hosts._RECORDS_PER_S", 10)
+    monkeypatch.setattr("gateway.uplink.sparkplug.hosts._RETURN_S", 3)
     rebirth = Metric(name="Node Control/Rebirth", datatype=DataType.BOOLEAN, boolean_value=True)
 
     async def main():

@@ -114,7 +114,10 @@ def test_forbidden_data_is_a_note_at_first_and_a_fault_once_it_has_passed(tmp_pa
                     await asyncio.sleep(30)
                 return assess(uplink.report(), 0, store)
 
-            note = "the broker may drop data silently: let this client read spBv1.0/g/DDATA/n/+"
+            note = (
+                "no DDATA comes back, so the broker may drop data silently:"
+                " let this client write and read spBv1.0/g/DDATA/n/+"
+            )
             assert await state_after(3) == (ComponentState.OK, note)
             broker.forbidden = ()
             assert await state_after(12) == (ComponentState.OK, "")
