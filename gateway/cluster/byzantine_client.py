@@ -27,6 +27,7 @@ from gateway.cluster.remote.quorum_reader import QuorumReader
 from gateway.cluster.server.byzantine_member import ClientCommand, CommandResult
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Signed, Vouch
+from gateway.cluster.wire.history import HistoryMark
 from gateway.cluster.wire.watch import Update
 from gateway.core.clock import Clock
 from gateway.core.encoding.decoding import DECODE_ERRORS
@@ -70,6 +71,8 @@ class ByzantineClient:
         self._errors: dict[NodeId, str] = {}
         self._listeners: Final = Supervisor()
         self._watches = 0
+        # the revision and the marks of the last watch that timed out
+        self._interrupted: dict[int, dict[NodeId, tuple[HistoryMark, ...]]] = {}
         self._open_link: Final = partial(open_link, cluster, places=places, clock=clock, tls=tls)
         self.confirmed_by: tuple[NodeId, ...] = ()  # the members that confirmed the last response
 
@@ -108,8 +111,8 @@ class ByzantineClient:
     ) -> AsyncGenerator[Update, None]:
         """Yield the updates that f + 1 members confirm, like `ClusterClient.watch`.
 
-        Raises `Compacted` if too few members still have the next revision, and `GatewayError` if too few
-        agree in time.
+        Raises `Compacted` if too few members still have the next revision or the store was restored, and
+        `GatewayError` if too few agree in time.
         """
         if from_revision is None:
             from_revision = (await self.ask(RangeRequest(first))).outcome.revision + 1
@@ -121,6 +124,7 @@ class ByzantineClient:
             make_request=lambda follow: Vouch(follow, self._client, self._next_timestamp()),
             connect=self._open_link,
         )
+        watch.marks = self._interrupted.pop(reader.after, {})
         self._watches += 1
         names = {node: f"watch {self._watches} of member {node}" for node in self._addresses}
         try:
@@ -131,6 +135,7 @@ class ByzantineClient:
                     async with asyncio.timeout(WATCH_TIMEOUT_S + self._timeout_s):
                         updates = await watch.next_updates()
                 except TimeoutError:
+                    self._interrupted = {reader.after: watch.marks}
                     raise self._no_quorum_error(
                         f"on the changes after revision {reader.after}", watch.errors
                     ) from None

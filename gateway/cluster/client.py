@@ -33,6 +33,7 @@ from gateway.cluster.wire.files import (
     SpreadFile,
 )
 from gateway.cluster.wire.frames import ClientRequest, KeyValue, RangeRequest, Reply
+from gateway.cluster.wire.history import HistoryMark
 from gateway.cluster.wire.watch import Compacted, Update, WatchCursor
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -85,6 +86,8 @@ class ClusterClient:
         self._serial = 0
         self._open: dict[int, None] = {}  # serial numbers of unanswered requests, in ascending order
         self._watches: set[Watch] = set()
+        # the revision and the marks of the last watch that ended with `NoAnswer`
+        self._interrupted: dict[int, tuple[HistoryMark, ...]] = {}
         self._open_link: Final = connect or partial(open_link, cluster, places=places, clock=clock, tls=tls)
         self.last_error = ""  # why the last attempt failed
 
@@ -225,15 +228,17 @@ class ClusterClient:
         `gather` is awaited before each further request, so that the changes made meanwhile arrive in one
         response.
 
-        Raises `Compacted` if the members no longer have the next revision, and `NoAnswer` if no member
-        responds within the client's timeout.
+        Raises `Compacted` if the members no longer have the next revision or the store was restored, and
+        `NoAnswer` if no member responds within the client's timeout.
         """
+        seen_revision = 0 if from_revision is None else from_revision - 1
         if from_revision is None:
             from_revision = (await self.look(first)).revision + 1
         leader, *others = self._order
         random.shuffle(others)  # prefer followers, to keep load off the leader
         course = WatchCursor(first, end, after=from_revision - 1)
-        watch = Watch(course, (*others, leader), self._open_link)
+        watch = Watch(course, (*others, leader), self._open_link, seen_revision=seen_revision)
+        watch.marks = self._interrupted.pop(seen_revision, ())
         self._watches.add(watch)
         try:
             while True:
@@ -241,6 +246,9 @@ class ClusterClient:
                     yield update
                 if gather is not None:
                     await gather()
+        except NoAnswer:
+            self._interrupted = {watch.revision: watch.marks}
+            raise
         finally:
             watch.close()
             self._watches.discard(watch)

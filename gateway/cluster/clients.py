@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.cluster.consensus.pbft.keys import Keys
 from gateway.cluster.consensus.strategy import NOBODY
-from gateway.cluster.incomplete_copies import incomplete_copy_error
+from gateway.cluster.incomplete_copies import incomplete_copy_error, was_incomplete
 from gateway.cluster.keyvalue.evicted_copies import has_eviction
 from gateway.cluster.keyvalue.queries import history_marks, look_up
 from gateway.cluster.keyvalue.reserved_keys import is_authority_update, is_move_update
@@ -18,6 +18,7 @@ from gateway.cluster.keyvalue.watchers import Watchers
 from gateway.cluster.origin_markers import doubt_operations
 from gateway.cluster.programs_store import programs_store
 from gateway.cluster.remote.vouching import authenticate_reply
+from gateway.cluster.server.byzantine_member import result_revision, signed_query
 from gateway.cluster.server.member import Member
 from gateway.cluster.server.requests import Rejection, RequestResult, ResultCallback, UnknownOutcome
 from gateway.cluster.wire.caching import CacheRequest
@@ -73,12 +74,18 @@ def execute(
                 )
             )
         elif isinstance(body, Vouch):
-            vouch = partial(_vouch, body, reply, keys)
-            watchers.add(request.id, body.follow, vouch, member.store, now_ns)
-        else:
-            member.byzantine.submit(
-                body.request, partial(_reply_with_signed, member, request.id, reply), now_ns
+            reply = partial(
+                _reply_if_complete, member, body.follow, partial(_vouch, body, reply, keys), now_ns
             )
+            reply = partial(_reply_with_marks, member, body.follow, reply)
+            watchers.add(request.id, body.follow, reply, member.store, now_ns)
+        elif (query := signed_query(body.request)) and (
+            error := incomplete_copy_error(member, query.first, query.end, now_ns=now_ns)
+        ):
+            reply(Reply(request.id, None, error))  # not executed, because a retry would get the same result
+        else:
+            on_reply = partial(_reply_with_signed, member, request.id, reply, query)
+            member.byzantine.submit(body.request, on_reply, now_ns)
         return
     if not is_local and (error := unseen_write_error(programs_store(member.store), _user_values(body))):
         reply(Reply(request.id, Outcome(member.store.revision, is_done=False, error=error)))
@@ -214,9 +221,14 @@ def _reply_with_marks(member: Member, follow: Follow, reply: _ReplyCallback, res
     reply(response)
 
 
-def _reply_with_signed(member: Member, id_: int, reply: _ReplyCallback, result: bytes | str) -> None:
+def _reply_with_signed(
+    member: Member, id_: int, reply: _ReplyCallback, query: RangeRequest | None, result: bytes | str
+) -> None:
+    """Send a signed result. One from an incomplete copy is withheld: all releases must sign the same."""
     if isinstance(result, str):
         reply(Reply(id_, None, result, is_unknown=True))
+    elif query is not None and was_incomplete(member.store, query.first, query.end, result_revision(result)):
+        reply(Reply(id_, None, "this site's copy may have been paused or evicted at the time: read again"))
     else:
         reply(Reply(id_, Outcome(member.store.revision), signed=result))
 

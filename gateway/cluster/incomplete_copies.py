@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.keyvalue.evicted_copies import PREFIXES, PREFIXES_END, WANTED, evicted_prefixes
-from gateway.cluster.keyvalue.paused_rules import READS, Counts, PausedKeys
+from gateway.cluster.keyvalue.paused_rules import PAUSED, READS, Counts, PausedKeys
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.server.member import Member
 from gateway.cluster.wire.commands import Put
@@ -39,6 +39,17 @@ def incomplete_copy_error(member: Member, first: bytes, end: bytes, *, now_ns: i
         _request(member, Put(READS + f"{member.node}/{match}".encode(), counts), now_ns)
         error = f"a policy at {site} has paused this site's copy of {match}, which may be out of date"
     return missing_copy_error(member, first, end, now_ns=now_ns) or error
+
+
+def was_incomplete(store: Store, first: bytes, end: bytes, revision: int) -> bool:
+    """Return whether the copy of some keys may have been paused or evicted at a revision."""
+    if evicted_in(store, first, end) or PausedKeys(store.get).rules().covering(first, end):
+        return True
+    changes = store.changes_after(revision)
+    return changes is None or any(
+        change.key == PAUSED or (change.item is None and change.key.startswith(PREFIXES))
+        for change in changes
+    )
 
 
 def _request(member: Member, put: Put, now_ns: int) -> None:

@@ -47,11 +47,12 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
     after = None if from_revision is None else from_revision - 1
     has_responded, notice = False, ""
     reported: set[int | None] = set()  # the HTTP statuses of this outage; None for no response
-    seen = 0  # a revision that the store has reached
+    seen = after or 0  # a revision that the store has reached
+    is_behind = False  # the last response may have come from a store that lacks that revision
     marks: tuple[HistoryMark, ...] = ()
     while True:
         try:
-            if reported:
+            if reported or is_behind:
                 current = msgspec.json.decode(call("GET", CHANGES, state, query), type=ChangesView).revision
                 if current < seen:
                     raise RewoundError(seen, current)
@@ -74,8 +75,8 @@ def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> I
         notice = response.notice or ""
         check_marks(marks, response.marks)
         marks = response.marks or marks
-        seen = seen if response.revision == after else response.revision
-        has_responded, after = True, response.revision
+        is_behind = not has_responded and response.revision == after and not response.marks
+        has_responded, after, seen = True, response.revision, response.revision
         yield from response.changes
 
 

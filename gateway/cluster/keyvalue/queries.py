@@ -76,12 +76,12 @@ def history_marks(store: Store, after: int, upto: int) -> tuple[HistoryMark, ...
 
 
 def _mark(store: Store, revision: int) -> HistoryMark:
-    change = store.last_change(revision)
+    change, state = store.last_change(revision), store.checksum_at(revision)
     if change is None:
-        return HistoryMark(revision, store.oldest - 1)
+        return HistoryMark(revision, store.oldest - 1, state=state)
     checksum = zlib.crc32(change.key)
     if change.item is not None:
         value = change.item.value
         sample = b"%d %b%b" % (len(value), value[:_MARKED_BYTES], value[-_MARKED_BYTES:])
         checksum = zlib.crc32(sample, checksum)
-    return HistoryMark(revision, change.revision, checksum)
+    return HistoryMark(revision, change.revision, checksum, state)

@@ -10,6 +10,7 @@ twice.
 from __future__ import annotations
 
 import hashlib
+import zlib
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice
@@ -46,6 +47,7 @@ CACHED_RESULTS_MAX: Final = 1024  # cached results per session that the client h
 # Beyond: A watch from an older revision is rejected.
 CHANGES_MAX: Final = 10_000  # changes retained for watches from a past revision
 CHANGES_BYTES_MAX: Final = 8 << 20  # size of their values; the newest revision may exceed either limit
+_CRC_MASK: Final = 0xFFFF_FFFF
 _NO_ITEMS: Final = msgspec.Raw(b"\x80")
 _STATE_HEADER: Final = b"\x95"  # an array with the five fields of `State`
 
@@ -90,17 +92,20 @@ class Store:
         self._items: Final = InsertionOrderItems() if keeps_insertion_order else ItemMap()
         self._files: Final[dict[bytes, FileReference]] = {}
         self.size_bytes = 0  # total size of all keys and values
+        self._checksum = 0  # the sum of `_checksum_of` over all keys
         read_items(memoryview(self._state.items), 0, self._load)
         self._state.items = _NO_ITEMS  # release the buffer, which references the whole snapshot
         self._guards: Final = Guards(key for key, _ in self._items.range(GUARDS, GUARDS_END))
         self._changes: deque[Change] = deque()
         self._changes_bytes = 0
         self._changes_after = self._state.revision  # changes up to this revision are no longer retained
+        self._checksums: Final = {self._changes_after: self._checksum}  # and at each retained revision
 
     def _load(self, items: dict[bytes, Item]) -> None:
         self._items.extend(items)
         for key, item in items.items():
             self.size_bytes += len(key) + len(item.value)
+            self._checksum += _checksum_of(key, item)
             if (file := FileReference.of(item.value)) is not None:
                 self._files[key] = file
 
@@ -164,6 +169,11 @@ class Store:
     def last_change(self, upto: int) -> Change | None:
         """Return the last retained change up to a revision, or None."""
         return next((change for change in reversed(self._changes) if change.revision <= upto), None)
+
+    def checksum_at(self, revision: int) -> int:
+        """Return a checksum of all keys and values at a revision, which must be `oldest` - 1 or later."""
+        change = self.last_change(revision)
+        return self._checksums[self._changes_after if change is None else change.revision] & _CRC_MASK
 
     def leases(self) -> dict[int, Lease]:
         """Return all leases by ID. The leader monitors their expiry."""
@@ -311,6 +321,7 @@ class Store:
         self.size_bytes += len(key) + len(value)
         item = Item(value, revision if before is None else before.created, revision, put.lease)
         self._items.put(key, item)
+        self._checksum += _checksum_of(key, item)
         self._record_change(Change(revision, key, item))
 
     def _remove(self, key: bytes, revision: int) -> bool:
@@ -326,6 +337,7 @@ class Store:
     def _release(self, key: bytes, item: Item) -> None:
         """Account for an item that is replaced or removed."""
         self.size_bytes -= len(key) + len(item.value)
+        self._checksum -= _checksum_of(key, item)
         self._files.pop(key, None)
         if item.lease:
             self._state.leases[item.lease].keys.pop(key, None)
@@ -333,12 +345,15 @@ class Store:
     def _record_change(self, change: Change) -> None:
         changes = self._changes
         changes.append(change)
+        self._checksums[change.revision] = self._checksum
         self._changes_bytes += _size_of(change)
         while len(changes) > CHANGES_MAX or self._changes_bytes > CHANGES_BYTES_MAX:
             if changes[0].revision == change.revision:
                 break  # a revision is retained completely or not at all
             oldest = changes.popleft()
             self._changes_bytes -= _size_of(oldest)
+            if oldest.revision != self._changes_after:
+                del self._checksums[self._changes_after]
             self._changes_after = oldest.revision
 
     # Snapshots
@@ -362,6 +377,11 @@ class Store:
     def digest(self) -> str:
         """Return the SHA-256 of the store. It is the same on all members with the same `applied`."""
         return hashlib.sha256(self.encode()).hexdigest()
+
+
+def _checksum_of(key: bytes, item: Item) -> int:
+    """Return an item's share of the store's checksum. Members compare it, so it is part of the protocol."""
+    return zlib.crc32(item.value, zlib.crc32(key, item.changed & _CRC_MASK))
 
 
 def _size_of(change: Change) -> int:

@@ -13,7 +13,8 @@ from gateway.cluster.remote.quorum_reader import QuorumReader
 from gateway.cluster.remote.vouching import is_authentic_reply
 from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.frames import ClientRequest, Vouch
-from gateway.cluster.wire.watch import Compacted, Update
+from gateway.cluster.wire.history import HistoryMark, marks_of
+from gateway.cluster.wire.watch import Compacted, RewoundError, Update, check_marks
 from gateway.core.errors import RemoteProtocolError
 
 WATCH_TIMEOUT_S: Final = 5.0  # response timeout; a live member responds within 2 s
@@ -47,20 +48,31 @@ class ByzantineWatch:
         # notified when a member has responded or updates were accepted
         self._progress: Final = asyncio.Condition()
         self.errors: Final[dict[NodeId, str]] = {}
+        self.marks: dict[NodeId, tuple[HistoryMark, ...]] = {}  # of each member's last response that had any
+        # the members whose last response contradicts an earlier one, and those that lack the watch's revision
+        self._rewound: Final[dict[NodeId, RewoundError]] = {}
+        self._behind: Final[dict[NodeId, RewoundError]] = {}
 
     async def next_updates(self) -> list[Update]:
         """Wait for confirmed updates and return them.
 
-        Raises `Compacted` if too few members have the next revision.
+        Raises `Compacted` if too few members have the next revision, or the store was restored.
         """
         reader = self._reader
         async with self._progress:
             while not (updates := reader.pop_confirmed()):
                 if oldest := reader.oldest():
                     raise Compacted(reader.after + 1, oldest)
+                self._check_history()
                 await self._progress.wait()
             self._progress.notify_all()
             return updates
+
+    def _check_history(self) -> None:
+        """Raise `RewoundError` if an honest member has another history, or a quorum lacks the revision."""
+        faults_max, errors = self._reader.faults_max, self._behind | self._rewound
+        if len(self._rewound) > faults_max or len(errors) >= self._reader.size - faults_max:
+            raise sorted(errors.values(), key=lambda error: error.oldest)[faults_max]
 
     async def listen(self, node: NodeId) -> None:
         """Poll one member until cancelled."""
@@ -94,15 +106,25 @@ class ByzantineWatch:
                 reply = await link.ask(lambda id_: ClientRequest(id_, request))
         except TimeoutError:
             return f"no response for {WATCH_TIMEOUT_S:g} s"
+        self._behind.pop(node, None)
         if reply.outcome is None:
             return reply.reason
         if not is_authentic_reply(request, reply, node, self._keys):
             return "the response is not authenticated"
+        if not reply.outcome.error and reply.outcome.revision < request.follow.after:
+            self._behind[node] = RewoundError(request.follow.after, reply.outcome.revision)
         try:
+            if marks := marks_of(reply):
+                check_marks(self.marks.get(node, ()), marks)
+                self.marks[node] = marks
+                self._rewound.pop(node, None)
             updates = course.advance(reply)
             if course.partial_bytes > REVISION_BYTES_MAX:
                 raise RemoteProtocolError(f"a revision is larger than {REVISION_BYTES_MAX} bytes")
             reader.add_updates(node, updates)
+        except RewoundError as error:
+            self._rewound[node] = error
+            return str(error)
         except Compacted as error:
             reader.reset_member(node, oldest=error.oldest)
             return str(error)

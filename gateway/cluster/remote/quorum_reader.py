@@ -35,11 +35,12 @@ class QuorumReader:
         `faults_max` is the number of members that may lie.
         """
         self._keys: Final = (first, end)
-        self._faults_max: Final = faults_max
+        self.faults_max: Final = faults_max
         self.after = after  # all changes up to this revision are confirmed
         self._updates: Final = {
             node: _MemberUpdates(WatchCursor(first, end, after=after)) for node in members
         }
+        self.size: Final = len(self._updates)  # the number of members
 
     def course(self, node: NodeId) -> WatchCursor:
         """Return the watch position from which to poll a member next."""
@@ -82,7 +83,7 @@ class QuorumReader:
         At least one of them is honest, so none was skipped.
         """
         heads = [member.pending[0] for member in self._updates.values() if member.pending]
-        return next((head for head in heads if heads.count(head) > self._faults_max), None)
+        return next((head for head in heads if heads.count(head) > self.faults_max), None)
 
     def _unchanged_revision(self) -> int:
         """Return the revision up to which f + 1 members report no changes."""
@@ -90,7 +91,7 @@ class QuorumReader:
             member.pending[0].revision - 1 if member.pending else member.course.after
             for member in self._updates.values()
         ]
-        return sorted(revisions, reverse=True)[self._faults_max]
+        return sorted(revisions, reverse=True)[self.faults_max]
 
     def _advance(self, after: int) -> None:
         self.after = after
@@ -101,4 +102,4 @@ class QuorumReader:
         """Return the oldest revision that f + 1 members still have if too few have the next
         one, otherwise 0.
         """
-        return sorted(member.oldest for member in self._updates.values())[self._faults_max]
+        return sorted(member.oldest for member in self._updates.values())[self.faults_max]

@@ -12,7 +12,7 @@ from typing import Final, Protocol, TypeAlias, cast
 
 import msgspec
 
-from gateway.cluster.consensus.pbft.messages import Request, decode_batch
+from gateway.cluster.consensus.pbft.messages import Reply, Request, decode_batch
 from gateway.cluster.consensus.pbft.messages import decode_request as decode_signed
 from gateway.cluster.consensus.strategy import ByzantineStrategy, NodeId, Record, Replied, Strategy
 from gateway.cluster.keyvalue.queries import look_up
@@ -173,6 +173,23 @@ class ByzantineMember:
         """Fail the requests whose deadline has passed."""
         for name in [name for name, (until_ns, _) in self._waiting.items() if now_ns >= until_ns]:
             self._waiting.pop(name)[1]("request timed out")
+
+
+def signed_query(data: bytes) -> RangeRequest | None:
+    """Return the query of a client's signed request, or None if its result is not that of a read."""
+    request = decode_signed(data)
+    commands = [] if request is None else list(filter(None, request.commands))
+    try:
+        command = _COMMAND_DECODER.decode(commands[-1]) if commands else None
+    except DECODE_ERRORS:
+        return None  # the client gets this error from `_apply_client_command`
+    return command if isinstance(command, RangeRequest) else None
+
+
+def result_revision(signed_reply: bytes) -> int:
+    """Return the revision at which this member executed a client's request."""
+    result = msgspec.msgpack.decode(signed_reply, type=Reply).result
+    return msgspec.msgpack.decode(result, type=CommandResult).outcome.revision
 
 
 def replay(entry: Record, store: Store, members: Collection[NodeId]) -> None:

@@ -16,16 +16,19 @@ from gateway.core.errors import RemoteProtocolError
 
 
 class HistoryMark(msgspec.Struct, frozen=True):
-    """The last change to any key up to `revision`."""
+    """The content of the store at `revision`, and the last change to any key up to there."""
 
     revision: int
     changed: int  # the revision of that change; only an upper bound without `checksum`
     checksum: int | None = None  # null if the member no longer retains the change
+    state: int | None = None  # a checksum of all keys and values; null from 0.6.0
 
     def contradicts(self, other: HistoryMark) -> bool:
         """Return whether two marks cannot come from the same history."""
         if self.revision != other.revision:
             return False
+        if None not in {self.state, other.state}:
+            return self.state != other.state
         if self.changed != other.changed:
             return (self if self.changed > other.changed else other).checksum is not None
         return None not in {self.checksum, other.checksum} and self.checksum != other.checksum

@@ -26,6 +26,8 @@ from gateway.cluster.api import (
     WatchRequest,
 )
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
+from gateway.cluster.wire.history import HistoryMark
+from gateway.cluster.wire.watch import RewoundError, check_marks
 from gateway.core.crdt.replica import ReplicaUpdate, VersionVector
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import Launch
@@ -61,6 +63,7 @@ class ClusterExchange:
         self._launch: Final = launch
         self._on_update: Final = on_update
         self._due: dict[str, PeerSync] = {}  # state waiting to be written, by topic
+        self._sides: dict[str, PeerSync] = {}  # the last one that was sent, by topic
         self._written_values: Final[dict[str, str]] = {}  # the current value of this gateway's key, by topic
         # the replica's site and version vector at the last write, by topic
         self._written_versions: Final[dict[str, tuple[str, VersionVector]]] = {}
@@ -79,11 +82,12 @@ class ClusterExchange:
         """Set the topics to share."""
         if frozenset(topics) != self._topics:
             self._topics = frozenset(topics)
+            self._sides = {topic: side for topic, side in self._sides.items() if topic in topics}
             self._is_read = False
 
     def send(self, topic: str, side: PeerSync) -> None:
         """Schedule this gateway's state for `topic` to be written within a second."""
-        self._due[topic] = side
+        self._due[topic] = self._sides[topic] = side
 
     def each_second(self) -> None:
         """Start watching the other members' keys if necessary, and write any pending state."""
@@ -110,20 +114,33 @@ class ClusterExchange:
                 revision = listing.revision if not revision else min(revision, listing.revision)
                 for entry in listing.keys:
                     await self._handle_key(entry.key, entry.value)
+                self._repeat_lost_write(topic, listing)
             self._raise_read_error()
             self._is_read, self.last_error = True, ""
+            marks: tuple[HistoryMark, ...] = ()
             while topics == self._topics:
                 prefix = commonprefix(list(topics))  # noqa: RUF071 - these are keys, not paths
                 changes = await self._watch(WatchRequest(key=prefix, is_prefix=True, after=revision))
-                revision = changes.revision
+                check_marks(marks, changes.marks)
+                revision, marks = changes.revision, changes.marks or marks
                 for change in changes.changes:
                     await self._handle_key(change.key, change.value)
                 self._raise_read_error()
-        except _ClusterRequestError as error:
+        except (_ClusterRequestError, RewoundError) as error:
             self.last_error = str(error)
             await asyncio.sleep(RETRY_S)
         finally:
             self._is_reading = False
+
+    def _repeat_lost_write(self, topic: str, listing: KeysView) -> None:
+        """Write this gateway's key again if the store lacks its last value, as after a restore."""
+        key, written = f"{topic}/{self._gateway}", self._written_values.get(topic)
+        if topic in self._sides and not any(
+            (entry.key, entry.value) == (key, written) for entry in listing.keys
+        ):
+            self._written_values.pop(topic, None)
+            self._written_versions.pop(topic, None)
+            self._due.setdefault(topic, self._sides[topic])
 
     def _raise_read_error(self) -> None:
         missed, self._read_error = self._read_error, ""

@@ -18,6 +18,7 @@ from gateway.cluster.api import (
     LargeValues,
     WatchRequest,
 )
+from gateway.cluster.wire.history import HistoryMark
 from gateway.config.load import check
 from gateway.core.crdt.replica import ReplicaUpdate, State
 from gateway.core.errors import GatewayError
@@ -75,7 +76,11 @@ class Store:
             while len(self.changes) <= after:
                 self.changed.clear()
                 await self.changed.wait()
-            done(ChangesView(revision=len(self.changes), changes=tuple(self.changes[after:])))
+            marks = tuple(
+                HistoryMark(upto, upto, hash(tuple(self.changes[:upto])))
+                for upto in (after, len(self.changes))
+            )
+            done(ChangesView(revision=len(self.changes), changes=tuple(self.changes[after:]), marks=marks))
 
         asyncio.get_running_loop().create_task(wait())
 
@@ -127,6 +132,33 @@ def test_each_change_is_sent_once_and_then_traffic_stops() -> None:
         for gateway in gateways:
             for task in gateway.tasks:
                 task.cancel()
+
+    asyncio.run(go())
+
+
+def test_state_is_written_again_to_a_restored_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster, "RETRY_S", 0.0)
+
+    async def go() -> None:
+        store = Store()
+        gateway = Gateway("gw-1", store)
+
+        async def pass_time() -> None:
+            for _ in range(20):
+                gateway.exchange.each_second()
+                for _ in range(10):
+                    await asyncio.sleep(0)
+
+        gateway.side.replica.write({"documents/steel": 1}, 1_000)
+        gateway.exchange.send("recipes", gateway.side)
+        await pass_time()
+        [written] = store.changes
+        store.changes[:] = [ChangeView(revision=revision, key="other", value="") for revision in (1, 2)]
+        store.changed.set()
+        await pass_time()
+        assert [(change.key, change.value) for change in store.changes[2:]] == [(written.key, written.value)]
+        for task in gateway.tasks:
+            task.cancel()
 
     asyncio.run(go())
 
