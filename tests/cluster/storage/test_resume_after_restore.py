@@ -11,6 +11,7 @@ import pytest
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
+from gateway.cluster.storage.search.indexer import Indexer
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
@@ -18,6 +19,7 @@ from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.site import until
 from tests.cluster.storage.serving import expect_error, serving
+from tests.cluster.storage.store_engine import StoreEngine
 
 
 async def write(engine, count):
@@ -81,6 +83,44 @@ def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one
                     pass
 
             assert (await expect_error(read_all()))[2].reason == REASON_COMPACTED
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("since_backup", [0, 20])
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_process_that_starts_after_the_restore_rejects_old_revisions(tmp_path, is_restored, since_backup):
+    @asynccontextmanager
+    async def start(engine):
+        async with serving(engine=engine) as served:
+            indexer = Indexer(tmp_path / "labels", served.copy)
+            task = asyncio.create_task(indexer.run())
+            try:
+                await indexer.wait_for_revision(engine.store.revision)
+                yield served
+            finally:
+                task.cancel()
+                await asyncio.wait([task])
+                await indexer.close()
+
+    async def run():
+        engine = StoreEngine()
+        await write(engine, 3)
+        backup = engine.store.encode()
+        old = (await engine.change(Put(b"key", b"lost"))).revision
+        async with start(engine):
+            pass
+        if is_restored:
+            engine.store = Store.decode(backup)
+        if since_backup:
+            await write(engine, since_backup)
+        async with start(engine) as served:
+            await served.copy.wait_for_revision(new := await write(engine, 5))
+            if is_restored:
+                assert await is_compacted(resume(served, old))
+            else:
+                assert (await anext(resume(served, old))).revision == old
+            assert (await anext(resume(served, new))).revision == new
 
     asyncio.run(run())
 

@@ -219,6 +219,14 @@ class EntryIndex:
         with storage_errors(self.path):
             return int(self._database.execute("SELECT revision FROM state").fetchone()[0])
 
+    def newest_entry(self) -> tuple[int, bytes, bytes] | None:
+        """Return the revision, key and value of the entry that was written last, or None."""
+        with storage_errors(self.path):
+            newest = "SELECT key FROM entries WHERE is_old=0 ORDER BY revision DESC LIMIT 1"
+            statement = f"SELECT revision, key, value FROM entries WHERE is_old=0 AND key=({newest})"
+            entry: tuple[int, bytes, bytes] | None = self._database.execute(statement).fetchone()
+            return entry
+
     # Object queries
 
     def used_chunks(self, folders: range) -> set[bytes]:

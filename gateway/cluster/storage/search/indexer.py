@@ -17,6 +17,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Update
 from gateway.cluster.storage.entries import VERSIONS, split_version_key
+from gateway.cluster.storage.resuming import check_history
 from gateway.cluster.storage.search.index import EntryIndex
 from gateway.cluster.storage.search.queries import Order, Page, Query
 from gateway.core.errors import StorageError, StorageFull
@@ -132,17 +133,22 @@ class Indexer:
         revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
         self._copy.holds[self] = revision
 
-        def sync() -> None:
+        def sync() -> tuple[int, tuple[int, bytes, bytes] | None]:
+            """Return the revision and the newest entry that an earlier process left in the file."""
             index = self._index or EntryIndex(self._path)
             try:
+                earlier = index.revision, None if index is self._index else index.newest_entry()
                 index.sync(revision, items)
             except BaseException:
                 if index is not self._index:
                     index.close()
                 raise
             self._index = index  # set on the thread, so `close` finds it even if `run` has ended
+            return earlier
 
-        await self._writer.run(sync)
+        indexed_revision, entry = await self._writer.run(sync)
+        if entry is not None:
+            check_history(self._copy, *entry, seen_revision=indexed_revision)
         self._loads = loads
         await self._advance_to(revision)
 
