@@ -14,6 +14,7 @@ import msgspec
 from gateway.cluster.keyvalue.guards import guard_key
 from gateway.cluster.keyvalue.rejections import KEPT
 from gateway.cluster.storage import conflicting_values
+from gateway.cluster.storage.entries import decode_details
 from gateway.cluster.storage.objects.set_aside import SetAside, set_aside_operations
 from gateway.cluster.storage.sites.changes.arbiter import Arrival, Merged, PostponedError
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
@@ -188,7 +189,7 @@ class Merger:
             merged = arbiter.merge(msgspec.structs.replace(arrival, mine=Side(rewritten, local.content)))
         side = Side(vectors.trim(merged.side.version, retired), merged.side.content)
         also = (*merged.also, *self._keep_conflicting_value(key, side, sent.content))
-        also += self._keep_unseen_write(key, side, *unaligned)
+        also += self._keep_unseen_write(key, side, record, *unaligned)
         merged = msgspec.structs.replace(merged, side=side, also=also)
         content, is_new = merged.side.content, merged.side.content != local.content
         is_same = record is not None and merged.side.version == record.version
@@ -230,15 +231,37 @@ class Merger:
         )
         return conflicting_values.store_operations(key, received) if is_missing else ()
 
-    def _keep_unseen_write(self, key: bytes, merged: Side, local: Side, remote: Side) -> tuple[Put, ...]:
+    def _keep_unseen_write(
+        self, key: bytes, merged: Side, record: Record | None, local: Side, remote: Side
+    ) -> tuple[Put, ...]:
         """Return the operations that set a write aside if it lost to a version that may not have seen it."""
         for side, other in ((local, remote), (remote, local)):
-            if side.content != merged.content and vectors.is_wrongly_covered(side.version, other.version):
+            if side.content != merged.content and (
+                vectors.is_wrongly_covered(side.version, other.version)
+                or (side is local and self._may_follow_restore(local, record, remote.version))
+            ):
                 content, site = side.content, site_of(side.version.last.site)
                 return set_aside_operations(
                     SetAside(key, content.value, content.details, site, self._now_ms())
                 )
         return ()
+
+    def _may_follow_restore(self, local: Side, record: Record | None, remote: Version) -> bool:
+        """Return whether an undated write in parts was recorded after the writes that seem to replace it.
+
+        Its number is early, so that it is not counted twice if the backup held it.
+        """
+        version, content = local.version, local.content
+        if not version.paths.get(versions.WHOLE) or version.is_expiry or (record and record.source):
+            return False
+        last = version.paths[versions.WHOLE][-1]
+        is_own = site_of(last.site) == self._lines.local_site and last.value == digest_of(content)
+        recorded_ms = self._now_ms() if record is None else record.place
+        return (
+            is_own
+            and vectors.has_lost_writes(version, remote, before_ms=recorded_ms)
+            and not (content.details and decode_details(content.details).written_ms)
+        )
 
     def _is_private(self, key: bytes, rule: KeyRule) -> bool:
         """Return whether a key holds a value that was written at this site and must not leave it."""

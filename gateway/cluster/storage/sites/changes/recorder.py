@@ -101,7 +101,7 @@ class ChangeRecorder:
         self._unconfirmed: set[bytes] = set()  # keys whose record may or may not have been written
         self.origins: Final = Origins(store, own, run)
         self.retired: Final = RetiredOrigins(store)
-        self._stamper: Final = Stamper(store.copy, self.origins)
+        self._stamper: Final = Stamper(store.copy, self.origins, rules)
         self._is_loaded = False
         self._undone: Final[set[bytes]] = set()  # see `Stamper.is_undone`
         self.upto = 0  # all changes up to this revision are recorded

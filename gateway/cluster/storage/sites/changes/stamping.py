@@ -18,9 +18,10 @@ from gateway.cluster.storage.sites.changes.records import (
     digest_of,
     site_of,
 )
-from gateway.cluster.storage.sites.changes.rules import PLAIN
+from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRules
 from gateway.cluster.storage.sites.changes.transactions import DELETIONS_AT_ONCE
 from gateway.cluster.storage.sites.changes.versioning.origins import Origins
+from gateway.cluster.storage.sites.changes.versioning.unrecorded import UnrecordedAdditions
 from gateway.cluster.storage.sites.changes.versioning.versions import with_revision
 from gateway.cluster.wire.changes import Change
 from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
@@ -29,9 +30,10 @@ from gateway.core.crdt.conflict_resolution import SPLITTING_RULES
 class Stamper:
     """Gives local changes their origin, number and revision."""
 
-    def __init__(self, copy: StoreCopy, origins: Origins) -> None:
+    def __init__(self, copy: StoreCopy, origins: Origins, rules: KeyRules) -> None:
         self._copy: Final = copy
         self._origins: Final = origins
+        self._additions: Final = UnrecordedAdditions(copy, origins, rules)
         self._first_revision = 0
         self._first_position = 0
         self._store_name = ""
@@ -81,7 +83,9 @@ class Stamper:
         """Return the version for a change that was created with the agent's origin and the current time."""
         if change.rule.kind != PLAIN:  # the agent or the leader orders these writes
             return arbiter.stamp(replace(change, now_ms=self._number(change, 0)))
-        for write in self._origins.overwritten(change.key):
+        additions = self._additions.overwritten(change.key) if change.rule.both_changed == "sum" else []
+        writes = {write.revision: write for write in (*additions, *self._origins.overwritten(change.key))}
+        for _, write in sorted(writes.items()):
             if write.revision != change.revision and not change.rule.is_local_only(write.content):
                 earlier = replace(change, content=write.content, revision=write.revision, is_expiry=False)
                 change = replace(change, before=self._stamp(earlier, arbiter), replaced=write.content)

@@ -10,6 +10,7 @@ import pytest
 
 from gateway.cluster.clients import execute
 from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.origin_markers import MARKERS, Marker
 from gateway.cluster.storage.entries import DETAILS, Details
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Delete, Put, Request, Transaction
@@ -147,3 +148,87 @@ def test_deletion_through_a_member_that_has_left_the_sites_deletes_nothing_elsew
         assert await set_aside(sites) == ["deletion"]
 
     play(story, lead="")
+
+
+@pytest.mark.parametrize("by", ["fields", "set", "sum"])
+@pytest.mark.parametrize("is_deletion", [False, True])
+@pytest.mark.parametrize("other_writes", [0, 1, 2])
+def test_undated_write_to_a_merged_key_is_set_aside_if_it_loses(by, is_deletion, other_writes) -> None:
+    """With two other writes before it, it has the revision of the last lost write."""
+    form = {"fields": b'{"a":%d}', "set": b"[%d]", "sum": b"%d"}[by]
+
+    async def story(sites):
+        north = sites["north"]
+        await write(north, Put(A, form % 1))
+        await sleep(1)
+        backup = north.engine.store.encode()
+        await write(north, Put(A, form % 2))
+        await write(north, Put(A, form % 3))
+        await write(north, Put(A, form % 4))
+        await sleep(1)
+        await north.crash()
+        north.engine.store = Store.decode(backup)
+        await sleep(60)
+        for _ in range(other_writes):
+            await write(north, Put(b"\x00other", b""))
+        await write(north, Delete(A) if is_deletion else Put(A, form % 0))
+        await north.start()
+        await sites.converge()
+        await north.crash()
+        await north.start()
+        await sites.converge()
+        first, second = (user_keys(site).get(A) for site in sites.sites.values())
+        has_won = first is None if is_deletion else b"0" in first
+        assert first == second
+        assert has_won or {*await set_aside(sites)} == {"deletion" if is_deletion else "value"}
+
+    play(story, lead="", both_changed=by)
+
+
+def test_direct_addition_just_as_the_agent_starts_is_counted_once() -> None:
+    async def story(sites):
+        north, backups = sites["north"], []
+        await write(north, Put(A, b"1"))
+        await sleep(1)
+        await north.crash()
+
+        def add_before_the_marker(changes):
+            if not backups and changes[0].key == AGENT:
+                store = north.engine.store
+                store.apply(store.applied_index + 1, Request(0, Put(A, b"11")))
+                backups.append(store.encode())
+
+        north.engine.on_changes = add_before_the_marker
+        await north.start()
+        await sites.converge()
+        await sites.restore("north", backups[0])
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"11"}] * 2
+        assert not await set_aside(sites)
+
+    play(story, lead="", both_changed="sum")
+
+
+@pytest.mark.parametrize("has_agent", [True, False])
+def test_addition_that_is_overwritten_just_as_a_process_starts_is_counted_once(has_agent) -> None:
+    """The writer has checked for unrecorded writes of other origins before the other's marker is stored."""
+
+    async def story(sites):
+        north = sites["north"]
+        await write(north, Put(A, b"1"))
+        await sleep(1)
+        if not has_agent:
+            await north.crash()
+        await write(north, Put(A, b"11"))
+        backup = north.engine.store.encode()
+        marker = Marker(north.clock.wall_ns() // 10**6)
+        await write(north, Put(MARKERS + b"other", msgspec.msgpack.encode(marker)))
+        await write(north, Put(A, b"111"))
+        if not has_agent:
+            await north.start()
+        await sites.converge()
+        await sites.restore("north", backup)
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"111"}] * 2
+
+    play(story, lead="", both_changed="sum")

@@ -87,6 +87,18 @@ def is_wrongly_covered(version: Version, other: Version) -> bool:
     return is_covered and version.seen.get(origin, 0) > other.seen.get(origin, 0)
 
 
+def has_lost_writes(version: Version, other: Version, *, before_ms: int) -> bool:
+    """Return whether `other` has writes from before a time that have the revision of a version's last write,
+    or later ones of its origin. The version must be in parts.
+    """
+    last = version.paths[WHOLE][-1]
+    order, other_order = (side.seen.get(last.site + REVISION, 0) for side in (version, other))
+    is_reused = order == other_order and any(
+        change.site == last.site and change.value != last.value for change in other.paths.get(WHOLE, ())
+    )
+    return order > 0 and (order < other_order or is_reused) and other.seen.get(last.site, 0) < before_ms
+
+
 def _renumber(version: Version, other: Version) -> Version:
     """Order an origin's numbers by revision. They can disagree if a write in a backup was recorded again."""
     origins = {
