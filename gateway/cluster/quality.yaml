@@ -13,13 +13,15 @@ store:
   a running watch detects a restored store that has reused its revision: {status: done, proof: [tests/cluster/cache/test_slow_line.py]}
   a cache notices that `cluster` names another cluster: {status: done, proof: [tests/cluster/cache/test_earlier_writes.py]}
   a cached key that changes but is not read expires: {status: todo, kind: defect, why: "a change from the store counts as a use for `keep`"}
-  every watch detects every restore:
+  a watch detects a restore with any algorithm, also when its client resumes it after an outage: {status: done, proof: [tests/cluster/test_restored_watches.py]}
+  a gateway writes its shadows to a restored store again: {status: done, proof: [tests/features/shadows/test_cluster_exchange.py]}
+  a new client's watch from a saved revision detects every restore:
     status: todo
     kind: defect
     risk: wrong
-    when: "A watch can miss that the store was restored, so its program keeps values that the store no longer has. Watches from a saved revision, PBFT clients and shadows never detect it."
+    when: "A watch that a new client or `gateway cluster watch` starts from a saved revision misses a restore if the restored store has reached that revision again. So does one that has not had its first response yet. Its program keeps values that the store no longer has."
     remedy: "After a restore, have programs read their keys again."
-    why: "only the last change up to the revision is compared"
+    why: "a program that has just read the restored store sends the same request, so only a position that also names the history could tell them apart"
   changes older than those in memory: {status: todo, kind: not-planned, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}
   a size limit for the entire store: {status: todo, kind: defect, why: "health warns near the supported size in bytes, but no write is rejected; all keys are held in memory"}
   a cache's queued change detects a concurrent write:
@@ -147,8 +149,9 @@ a redundant pair:
     status: todo
     kind: defect
     risk: wrong
-    when: "A replaced gateway that starts again and reaches none of its former members publishes its old state, with uncertain totals."
+    when: "A replaced gateway that no member has rejected yet, and that reaches none of them, acts like any isolated gateway: it publishes readings and alarms from its old configuration and state, with uncertain totals. It writes to no device unless you force it."
     remedy: "Disable its service before you connect it to the network."
+    why: "its disk and the members' silence are the same as for a member that starts alone after a power cut, which must raise its alarms; only a receiver could know of the successor, and none is asked"
   control centres follow the role of a pair: {status: done, proof: [tests/features/redundancy/test_pair_centres.py]}
   so do those on a serial line, or to which an outstation connects: {status: todo, kind: defect, why: "these servers ignore `standby_servers`, because only listeners are suspended"}
   the alarm for standby events is raised only if the centre lacks them: {status: todo, kind: defect, why: "the gateways compare periods of whole scans, not events, so a reload that adds a tag raises it until the next switch"}

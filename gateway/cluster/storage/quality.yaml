@@ -90,13 +90,14 @@ engines:
   a query after a restore waits for the new index: {status: done, proof: [tests/cluster/storage/search/test_query_after_restore.py]}
   a lease expires while it holds a key that only the site agent writes: {status: done, proof: [tests/cluster/storage/sites/agreement/test_ended_leases.py]}
   a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/cluster/storage/test_resume_after_restore.py]}
-  the same immediately for a reused revision, and on a gateway that started after the restore:
+  the same if the storage process started after the restore: {status: done, how: "its index holds a write that the store's history lacks", proof: [tests/cluster/storage/test_resume_after_restore.py]}
+  the same immediately for a reused revision, and after every restore:
     status: todo
     kind: defect
     risk: wrong
-    when: "After a restore of etcd or NATS, a watch that resumes notices it late if its revision was reused, and never if the storage process started after the restore."
+    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused. It never does if the storage process has restarted since it noticed the restore, or if the process started after the restore and either its gateway was restored too, or no lost write was still a key's value."
     remedy: "Have programs list their keys again, or restore etcd with `--bump-revision` and `--mark-compacted`."
-    why: "a watch request contains only a revision, and does not identify the history that the revision belongs to"
+    why: "a watch request contains only a revision, and a program that has just listed the restored store sends the same one"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
   a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
   a retried deletion in a full etcd deletes no later value: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
@@ -176,12 +177,7 @@ policies between sites:
   reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py]}
   auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py]}
   lists, watches, caches and direct clients never take a paused copy for current: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py, tests/cluster/cache/test_incomplete_copies.py]}
-  signed reads under pbft notice a paused or evicted copy:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "With `algorithm: pbft`, a direct client that signs its reads is not told that its site's copy is paused or evicted."
-    remedy: "Read through the storage platform."
+  signed reads and watches under pbft notice a paused or evicted copy: {status: done, proof: [tests/cluster/test_signed_reads.py]}
   a file that a cache has queued is rejected if programs use another store:
     status: todo
     kind: defect
@@ -230,23 +226,18 @@ what sites agree on:
     risk: wrong
     when: "If a value marked `never` replaces a write or deletion that was not sent yet, the other sites keep the value from before it."
     remedy: "Use separate keys for private values, or delete the key again."
+  an overwritten addition in a backup is counted once: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   every overwritten write is recognised in a backup:
     status: todo
     kind: defect
     risk: wrong
-    when: "If a backup holds a write that replication had not recorded yet, and the key was overwritten just as a storage process started, a restore can count that write again in a `sum`, or list a conflict."
+    when: "If a backup holds an unrecorded addition to a `sum`, the key is overwritten directly or just as a storage process starts, and the store drops both changes from its history before replication runs, a restore can count the addition again."
     remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
-    why: "if a backup holds an unrecorded write, and the write that replaces it is in flight while another process starts an origin, a restore counts it again in a `sum` or lists a conflict"
+    why: "the addition then exists only in the backup; under `ask`, such a write is listed as a conflict even if the history has it"
   the list of sites shows each site's version: {status: done, proof: [tests/cluster/storage/sites/test_site_processes.py::test_manual_failover_and_give_back]}
   a site that is too old is named and rejected, and no change is lost: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
   a write that keeps the origin of the backup is set aside if it loses: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
-  the same for a write without a time under fields, set or sum:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "With `both_changed: fields`, `set` or `sum`, a write that is made directly to a restored store before replication starts can lose to another site's value without being set aside. So can a deletion in a full store."
-    remedy: "Start the gateways before any program that writes directly to etcd or to the cluster."
-    why: "it cannot be told from an unrecorded write in the backup, and gets an early number so that it is not counted twice"
+  the same for a write without a time under fields, set or sum: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   many keys under `keep` on etcd: {status: todo, kind: defect, why: "after each new lock, the next write reads all locks again"}
   a new rule applies from the first write after start-up: {status: done, proof: [tests/cluster/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that have write latency: {status: todo, kind: missing-test, why: "only a few hundred seeds have run; the run of 10,000 used stores that respond immediately"}
@@ -282,12 +273,7 @@ what changed goes to other sites:
   a deletion through a member without `storage` while no agent runs is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, kind: defect, why: "their record exceeds the store's limits, so they are listed as stuck"}
   a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_losses.py]}
-  the same under sum:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a backup holds an addition to a `sum` that was written directly to the store just as replication started, a restore can count it twice."
-    remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
+  the same under sum, for a direct write just as replication starts: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_rule_changes.py]}
   concurrent writes while only some sites have sum:
     status: todo

@@ -24,6 +24,7 @@ compaction:
     risk: lost
     when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. So it can if the image's epoch is ahead of the clock: within 11 days of a `gateway restore`, or after a start with a clock in the future. Receivers then drop new values as duplicates."
     remedy: "Use `gateway backup` and `gateway restore` instead of images, or fit a clock with a battery."
+    why: "the card and the clock are the same as at the image's first start, so only chance could give other numbers; counting from a random number, as in memory, would cost every such start its `committed` status and short numbers"
   a restore warns of a snapshot that is older than a backup of the same run: {status: done, proof: [tests/runtime/test_state_going_back.py::test_restore_warns_on_a_snapshot_of_the_same_run]}
   a restore replaces such a snapshot:
     status: todo
