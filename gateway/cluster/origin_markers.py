@@ -31,7 +31,7 @@ class Marker(msgspec.Struct, frozen=True, array_like=True):
     """The start of an origin."""
 
     since_ms: int
-    revision: int = 0  # 0 means the revision that created the marker; an agent of 0.6.0 stores its term
+    revision: int = 0  # 0 means the revision that created the marker
 
 
 class Overwritten(msgspec.Struct, frozen=True, array_like=True):
@@ -49,7 +49,7 @@ def overwritten_prefix(key: bytes) -> bytes:
 
 
 def _origin_start(read: Callable[[bytes], Item | None], read_range: ReadRange) -> int:
-    """Return the revision of the newest marker. That of a 0.6.0 agent applies from its term on."""
+    """Return the revision of the newest marker. An agent's marker applies from the start of its term."""
     agent = read(AGENT)
     markers = read_range(MARKERS, end_of(MARKERS))
     return max([agent.changed if agent else 0, *[item.created for _, item in markers]])

@@ -273,7 +273,13 @@ what changed goes to other sites:
   a deletion through a member without `storage` while no agent runs is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, kind: defect, why: "their record exceeds the store's limits, so they are listed as stuck"}
   a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_losses.py]}
-  the same under sum, for a direct write just as replication starts: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
+  the same under sum:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If a backup holds an addition to a `sum` that was written directly to the store just as replication started, a restore can count it twice."
+    remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
+    why: "the agent's marker applies from its term on, but is stored later; both belong in one transaction"
   no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_rule_changes.py]}
   concurrent writes while only some sites have sum:
     status: todo

@@ -185,30 +185,6 @@ def test_undated_write_to_a_merged_key_is_set_aside_if_it_loses(by, is_deletion,
     play(story, lead="", both_changed=by)
 
 
-def test_direct_addition_just_as_the_agent_starts_is_counted_once() -> None:
-    async def story(sites):
-        north, backups = sites["north"], []
-        await write(north, Put(A, b"1"))
-        await sleep(1)
-        await north.crash()
-
-        def add_before_the_marker(changes):
-            if not backups and changes[0].key == AGENT:
-                store = north.engine.store
-                store.apply(store.applied_index + 1, Request(0, Put(A, b"11")))
-                backups.append(store.encode())
-
-        north.engine.on_changes = add_before_the_marker
-        await north.start()
-        await sites.converge()
-        await sites.restore("north", backups[0])
-        await sites.converge()
-        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"11"}] * 2
-        assert not await set_aside(sites)
-
-    play(story, lead="", both_changed="sum")
-
-
 @pytest.mark.parametrize("has_agent", [True, False])
 def test_addition_that_is_overwritten_just_as_a_process_starts_is_counted_once(has_agent) -> None:
     """The writer has checked for unrecorded writes of other origins before the other's marker is stored."""

@@ -43,7 +43,8 @@ class Origins:
     async def start(self, now_ms: int) -> None:
         """Store a marker for writers that store none themselves. Raises like `AgentStore.change`."""
         if self._store.copy.get(self._marker) is None:
-            await self._store.change([Put(self._marker, msgspec.msgpack.encode(Marker(now_ms)))])
+            marker = Marker(now_ms, self._store.term)
+            await self._store.change([Put(self._marker, msgspec.msgpack.encode(marker))])
 
     def _refresh(self) -> None:
         copy = self._store.copy
