@@ -129,7 +129,7 @@ class Client:
         while True:
             found, cause = self.causes.get(timeout=self.timeout_s)
             if awaited == CONFIRMATION and cause == TERMINATION | NEGATIVE:
-                continue  # of an earlier command: the switches of `Device` never move
+                continue  # of an earlier command: `Device` does not move its switches by itself
             if found == kind.value and (cause == awaited or cause & NEGATIVE):
                 return cause == awaited
 

@@ -21,6 +21,7 @@ from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import POLL_MAX_S, until
 
 pytestmark = pytest.mark.interop
+POSITIONS = {"single": {"off": False, "on": True}, "double": {"off": 1, "on": 2}}
 
 
 def raw_value(form, column):
@@ -142,7 +143,17 @@ class ProtocolPairRig:
         if "on" in received() and (has_end or pair.point.form.name == "pulse"):
             until(lambda: received()[-1] == "off", f"{pair}: the end of the pulse")
             self._await_idle(pair.point)
+        if received() and protocol == "iec104" and str(served) == "iec104-double":
+            self._move(pair, raw, received()[-1])
         return is_confirmed, self.received.pop((protocol, pair.point.at))
+
+    def _move(self, pair, request, effect):
+        """Report the commanded position, because a moving switch takes no further command."""
+        name, centre = pair.point.form.name, self.clients["iec104"]
+        raw = POSITIONS[name][effect.split()[0]] if name in POSITIONS else effect
+        self.devices["iec104"].set(name, pair.point.at, raw, "good")
+        position = POSITIONS["double"][request.split()[0]]
+        until(lambda: centre.read([("double", pair.other.at)])[0][0] == position, f"{pair}: the position")
 
     def _await_idle(self, point):
         """Wait until the gateway knows that a pulse has ended, which it shows by accepting "off"."""
