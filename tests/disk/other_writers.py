@@ -16,6 +16,7 @@ OTHER_WRITERS = {
         "gateway/runtime/state_formats.py",
     ),
     "only reads the file, or passes it to its owner": (
+        "gateway/features/documents/storage/store.py",
         "gateway/fleet/agent/upstream.py",
         "gateway/pipeline/delivery/served/stored_tables.py",
         "gateway/runtime/core.py",

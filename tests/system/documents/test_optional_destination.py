@@ -89,6 +89,8 @@ def test_misses_survive_a_kill_a_restore_and_a_rename(tmp_path: Path, make_gatew
     )
     (tmp_path / "archive").mkdir()
     restored.start()
+    assert "restored from a backup" in queue(restored)["held"]
+    command(restored, "release", "archive")
     until(lambda: not queue(restored)["waiting"], "the queued documents")
     assert "4 missed by archive" in command(restored, "status")
     until(lambda: health(restored) == "degraded", "the state that raises the alarm")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -19,7 +20,7 @@ from gateway.fleet.report import Update
 from gateway.fleet.updates.install_request import InstallerStatus
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.move.moving_site import MovingSite, engine_section
-from tests.cluster.storage.sites.site_processes import RealSite, RealSites
+from tests.cluster.storage.sites.site_processes import RealSites
 from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import until
 
@@ -40,7 +41,12 @@ def test_no_move_begins_during_a_probation_or_without_a_target(tmp_path: Path) -
         )
         gateway.start()
         assert "is on probation" in site.move(exit_code=1)
-        assert not RealSite(site.members).has(STORAGE_MOVE)
+
+        async def read_record():
+            async with site.members.client() as client:
+                return await client.get(STORAGE_MOVE)
+
+        assert asyncio.run(read_record()) is None
 
 
 @pytest.mark.long
