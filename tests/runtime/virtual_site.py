@@ -85,7 +85,10 @@ class Subscriber:
                 rest = rest[2:]
             self._message(topic, msgspec.json.decode(rest), is_retained=False)
         elif kind == 8:  # SUBSCRIBE → SUBACK, §3.9
-            wire.feed(b"\x90\x03" + packet[1 + varint_size(packet) :][:2] + b"\x00")
+            body, at, count = packet[1 + varint_size(packet) :], 2, 0
+            while at < len(body):  # each filter has a length and a QoS
+                at, count = at + 3 + int.from_bytes(body[at : at + 2]), count + 1
+            wire.feed(bytes([0x90, 2 + count]) + body[:2] + bytes(count))
         elif kind == 12:  # PINGREQ → PINGRESP, §3.13
             wire.feed(b"\xd0\x00")
 

@@ -160,7 +160,7 @@ def test_only_the_latest_queued_publication_is_sent(receiver: Receiver, tmp_path
 def test_a_webhook_is_reached_through_its_proxy(receiver: Receiver, tmp_path: Path) -> None:
     async def deliver(port: int) -> None:
         login = ProxySettings(address=Address(LOOPBACK, port), username="gw1", password="s3cret")
-        webhook = webhooks.Webhook(WebhookSettings(url=receiver.url, proxy=login), ShiftedClock())
+        webhook = webhooks.Webhook(WebhookSettings(url=receiver.url, proxy=login), ShiftedClock(), tmp_path)
         webhook.send("keeper", 1)
         await webhook.run()
 
