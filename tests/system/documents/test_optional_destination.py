@@ -89,7 +89,7 @@ def test_misses_survive_a_kill_a_restore_and_a_rename(tmp_path: Path, make_gatew
     )
     (tmp_path / "archive").mkdir()
     restored.start()
-    assert "restored from a backup" in queue(restored)["held"]
+    until(lambda: queue(restored).get("state") == "held", "the hold of the restored queue")
     command(restored, "release", "archive")
     until(lambda: not queue(restored)["waiting"], "the queued documents")
     assert "4 missed by archive" in command(restored, "status")
@@ -101,7 +101,10 @@ def test_misses_survive_a_kill_a_restore_and_a_rename(tmp_path: Path, make_gatew
     restored.reload()
     assert "--missed-by archive" in command(restored, "catch-up", "archive", code=1)
     assert "still configured" in command(restored, "catch-up", "vna", "--missed-by", "lab", code=1)
-    assert "1 held back" in command(restored, "catch-up", "vna", "--missed-by", "archive")
+    outcome = command(restored, "catch-up", "vna", "--missed-by", "archive")
+    assert "1 held back because of a later version" in outcome
+    assert outcome.count("may have a later version") == 3, "the backup cannot know of later versions"
+    command(restored, "retry", "vna", *(entry["id"] for entry in missed[1:4]))
     until(lambda: not queue(restored, "vna")["waiting"], "the missed documents")
     expected = [*results[:2], *results[3:6], correction]
     assert count_delivered_files(tmp_path / "archive") == dict.fromkeys(expected, 1)
