@@ -104,8 +104,9 @@ def test_misses_survive_a_kill_a_restore_and_a_rename(tmp_path: Path, make_gatew
     outcome = command(restored, "catch-up", "vna", "--missed-by", "archive")
     assert "1 held back because of a later version" in outcome
     assert outcome.count("may have a later version") == 3, "the backup cannot know of later versions"
-    command(restored, "retry", "vna", *(entry["id"] for entry in missed[1:4]))
-    until(lambda: not queue(restored, "vna")["waiting"], "the missed documents")
+    for entry in missed[1:4]:
+        command(restored, "retry", "vna", entry["id"])
+        until(lambda: not queue(restored, "vna")["waiting"], "the missed documents")
     expected = [*results[:2], *results[3:6], correction]
     assert count_delivered_files(tmp_path / "archive") == dict.fromkeys(expected, 1)
     assert [entry["id"] for entry in listed(restored, "refused", "vna")] == [missed[0]["id"]]
