@@ -251,6 +251,12 @@ what sites agree on:
     risk: wrong
     when: "If you restore a site while another is empty or restored too, and no other site is reachable, keys that were deleted after the backup can reappear. So can keys whose deletion 0.6.0 has purged."
     remedy: "Restore one site at a time, from a recent backup."
+  the same if two sites are restored in turn:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "If you restore both of two sites, one after the other, from backups that precede a purged deletion, the key can reappear."
+    remedy: "Use recent backups, or start the second site with an empty store, which the first one fills."
 
 what changed goes to other sites:
   changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/cluster/storage/sites/changes/test_changes.py, tests/cluster/storage/sites/changes/test_changes_simulated.py]}
