@@ -112,6 +112,7 @@ outstation session:
   INITIALIZE_DATA, starting and stopping applications, SAVE_CONFIGURATION: {status: exempt, why: "rejected with IIN2.0, because the gateway has nothing that they could act on"}
 
 outstation as a server:
+  an event costs no more CPU time than in 0.6.0: {status: todo, kind: defect, why: "`script/bench` finds the outstation 1.1 times as fast as opendnp3, and 0.6.0 1.3 times. A profile shows no single cause"}
   status events go before measurements, in any class: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
   a test master does not take the events of a master that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
   an edit keeps the connections: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py]}
