@@ -11,6 +11,8 @@ import pytest
 from pydicom.uid import CTImageStorage
 from pynetdicom import AE, evt
 
+from drivers.dicom.child import sending as dicom_sending
+from drivers.dicom.child import waiting
 from drivers.dicom.config import DicomDestination as DicomModel
 from drivers.dicom.destination import DicomDestination
 from gateway.core.contracts.document_transport import OutgoingDocument
@@ -204,3 +206,26 @@ def test_an_image_that_timed_out_is_not_resent(tmp_path):
         finally:
             peer.shutdown()
     assert stored == ["first"]
+
+
+def test_a_line_that_the_kernel_gives_up_early_is_no_abort_by_the_archive(tmp_path, monkeypatch):
+    """Repeated aborts make an object a dead letter, and timeouts do not."""
+    monkeypatch.setattr(
+        dicom_sending, "attempt_on", lambda association, _: waiting.attempt_on(association, 0.3)
+    )
+    (tmp_path / "image").write_bytes(image_with(ImageComments="original"))
+    peer = AE()
+    peer.add_supported_context(CTImageStorage)
+    with private_network() as cable:
+        port = peer.start_server(("127.0.0.1", 0), block=False).server_address[1]
+        settings = {"host": "127.0.0.1", "port": port, "calling": "GW", "called": "PACS", "tls": None}
+        settings |= {"timeout_s": 60, "idle_s": 60, "commit": False, "deidentify": False}
+        cable.lose(port, b"original")
+        try:
+            result = dicom_sending.Sending(settings, print).send(
+                {"path": str(tmp_path / "image"), "transaction": ""}
+            )
+        finally:
+            cable.heal()
+            peer.shutdown()
+    assert list(result) == ["timeout"]

@@ -28,7 +28,14 @@ from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context,
 from drivers.dicom.child.responses import describe_response
 from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.storing import OutgoingFile, read_outgoing, store
-from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, Upload, WaitingAE, attempt_on, uploading
+from drivers.dicom.child.waiting import (
+    SLOWEST_BYTES_PER_S,
+    Upload,
+    WaitingAE,
+    attempt_on,
+    has_timed_out,
+    uploading,
+)
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION, is_accepted
 
 
@@ -102,7 +109,9 @@ class Sending:
             started_s = time.monotonic()
             result = self._store(association, file, message)
             if "unanswered" in result:
-                result = self._explain_no_response(result["unanswered"], time.monotonic() - started_s)
+                result = self._explain_no_response(
+                    association, result["unanswered"], time.monotonic() - started_s
+                )
             return {**result, "is_step": True} if kind.sop_class == PROCEDURE_STEP else result
         if not may_convert:
             return {"error": "the archive changed its transfer syntaxes during the conversion"}
@@ -110,12 +119,10 @@ class Sending:
             return self._send_decompressed(path, message)
         return self._send_converted(path, syntax, message)
 
-    def _explain_no_response(self, request: str, waited_s: float) -> Message:
-        """Classify a missing response by the elapsed time, because the library reports timeouts and aborts
-        alike.
-        """
+    def _explain_no_response(self, association: Association, request: str, waited_s: float) -> Message:
+        """Classify a missing response, because the library reports timeouts and aborts alike."""
         timeout_s = self._settings["timeout_s"]
-        if waited_s >= timeout_s:
+        if waited_s >= timeout_s or has_timed_out(association):
             return {"timeout": f"the archive did not respond to {request} within {timeout_s:g} s"}
         return {"aborted": f"the association was lost before the archive responded to {request}"}
 

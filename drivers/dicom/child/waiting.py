@@ -200,6 +200,7 @@ class _RequestorSocket(WaitingSocket):
 
     _deadline_s: float | None = None
     upload: Upload | None = None
+    has_timed_out = False  # also if the kernel gave up an `Attempt`, which it may do a little early
 
     def send(self, bytestream: bytes) -> None:
         """Send a PDU. As in the library, a failure closes the association instead of raising."""
@@ -215,7 +216,8 @@ class _RequestorSocket(WaitingSocket):
                 size = connection.send(rest)
                 rest = rest[size:]
                 upload.count(size, now_s=time.monotonic())
-        except (OSError, ValueError):
+        except (OSError, ValueError) as error:
+            self.has_timed_out |= isinstance(error, TimeoutError)
             self.event_queue.put("Evt17")  # the connection was closed
 
     def recv(self, nr_bytes: int) -> bytearray:
@@ -226,7 +228,11 @@ class _RequestorSocket(WaitingSocket):
             self.assoc.dimse.message = None  # the association is part of a reference cycle
             raise ConnectionAbortedError(f"found a response of more than {RESPONSE_BYTES_MAX} bytes")
         self._deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
-        return super().recv(nr_bytes)
+        try:
+            return super().recv(nr_bytes)
+        except TimeoutError:
+            self.has_timed_out = True
+            raise
 
     def _receive_into(self, connection: socket.socket, view: memoryview) -> int:
         if self._deadline_s is not None and time.monotonic() > self._deadline_s:
@@ -243,6 +249,11 @@ def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
         yield upload
     finally:
         connection.upload = None
+
+
+def has_timed_out(association: Association) -> bool:
+    """Return whether the connection of an association of a `WaitingAE` has ended with a timeout."""
+    return cast("_RequestorSocket", association.dul.socket).has_timed_out
 
 
 def attempt_on(association: Association, timeout_s: float) -> Attempt:
