@@ -146,6 +146,11 @@ class ModbusDevice(Device):
         description="Ratio of the current transformers, if the meter does not apply it: 40 for 200 A to 5 A. "
         "It multiplies the read-only tags in units of current, power and energy, unless they are `primary`.",
     )
+    secondary: bool = Field(
+        False,
+        description="true: the meter cannot apply the CT ratio, so `ct_ratio` also multiplies the tags of a "
+        "built-in map.",
+    )
     max_registers: int | None = Field(
         None, ge=1, le=125, description="Maximum registers per read. Default: the link's setting."
     )
@@ -200,6 +205,9 @@ class ModbusDevice(Device):
 
     def transformer_ratio(self) -> float:
         return self.ct_ratio
+
+    def has_secondary_values(self) -> bool:
+        return self.secondary
 
     def expected_words(self, name: str, entry: Expect) -> tuple[tuple[int, ...], ...]:
         """Return what an entry of `expect` allows. A meter may store a ratio that it does not apply."""

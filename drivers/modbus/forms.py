@@ -100,7 +100,7 @@ def server_hints(keys: Mapping[str, Collection[str]]) -> FormHints:
 DEVICE: Final = FormHints(
     initial={"unit": 1},
     groups={
-        "Current transformers": ("ct_ratio",),
+        "Current transformers": ("ct_ratio", "secondary"),
         "Addressing and writing": ("shift", "forbid", "write_function", "bit_write", "scratch"),
         MONITORING: ("enabled", "sleeps", "identify", "watch", "heartbeat", "expect"),
         LINK_OVERRIDES: tuple(_REQUEST_SIZES),
@@ -109,6 +109,7 @@ DEVICE: Final = FormHints(
         **_REQUEST_SIZES,
         "unit": "Unit ID",
         "ct_ratio": "CT ratio",
+        "secondary": "Multiply in the gateway",
         "expect": "Expected register values",
         "shift": "Address offset",
         "forbid": "Never read",
@@ -125,6 +126,7 @@ DEVICE: Final = FormHints(
         "unit": "Also called slave address. Many TCP devices expect 1 or 255.",
         "ct_ratio": "40 for 200 A to 5 A. It multiplies currents, powers and energies. Leave it at 1 if the "
         "gateway's values are right already, because the meter applies the ratio itself.",
+        "secondary": "For a meter from the catalogue that cannot apply the ratio itself.",
         "bit_write": "Read-modify-write loses a change that another client makes at the same time.",
     },
 )

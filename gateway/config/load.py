@@ -7,7 +7,8 @@ human-readable lines.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,7 @@ from gateway.config.permissions import describe_denial
 from gateway.config.referenced_files import MayStop, no_connection
 from gateway.config.resolve.calculated import Calculated
 from gateway.config.resolve.callers import callers
+from gateway.config.resolve.ct_ratio import controlling_respelled
 from gateway.config.resolve.device_cache import DeviceCache
 from gateway.config.resolve.device_patterns import DevicePatterns
 from gateway.config.resolve.devices import Devices
@@ -109,6 +111,21 @@ def check(
 
     The options are as for `load`.
     """
+    attempt = partial(_check, path, kinds, before, awaits_devices=awaits_devices, may_stop=may_stop)
+    report = attempt(())
+    controlling = () if report.site is None else controlling_respelled(report.site)
+    return attempt(controlling) if controlling else report
+
+
+def _check(
+    path: Path,
+    kinds: Kinds,
+    before: Site | None,
+    controlling: Container[str],
+    *,
+    awaits_devices: bool,
+    may_stop: MayStop,
+) -> Report:
     collector = Collector()
     if awaits_devices:
         collector.device_prefixes.add("")
@@ -134,7 +151,7 @@ def check(
     patterns.add_to(root)
     discovered = DiscoveredTags(state, kinds, sources)
     discovered.add_to(root, collector)
-    site = _assemble(file, root, kinds, maps, discovered, patterns, collector, sources, before)
+    site = _assemble(file, root, kinds, maps, discovered, patterns, collector, sources, before, controlling)
     errors = _errors(collector, sources, kinds)
     return Report(
         errors,
@@ -173,6 +190,7 @@ def _assemble(
     collector: Collector,
     sources: Sources,
     before: Site | None,
+    controlling: Container[str],
 ) -> Site | None:
     _version(root, collector)
     gateway = read_section(GatewaySection, "gateway", root, collector)
@@ -204,6 +222,7 @@ def _assemble(
         known=known_devices,
         discovered=discovered,
         patterns=patterns,
+        controlling=controlling,
     )
     specs = devices.build()
     leave_out_calculated(specs, devices.declared_tags(links.left_out), collector)

@@ -74,6 +74,14 @@ class ScanClass(msgspec.Struct, frozen=True, kw_only=True):
     spread: bool = False
 
 
+class RatioTags(msgspec.Struct, frozen=True):
+    """What a device's CT ratio does to its tags: see `gateway.config.resolve.ct_ratio`."""
+
+    multiplied: list[str]
+    respelled: list[str]  # those of `multiplied` whose unit has another spelling
+    undecided: list[str]
+
+
 class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A validated device.
 
@@ -94,6 +102,7 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     found_at: frozenset[str] = frozenset()  # addresses of all discovered tags, including omitted ones
     uids: Uids = NO_UIDS
     intervals: tuple[ScanClass, ...] = ()  # the scan classes that its tags define by a duration
+    ratio: RatioTags | None = None  # None without a CT ratio
 
     @property
     def is_enabled(self) -> bool:
@@ -381,6 +390,19 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
         """
         by_rule = [rule.stopped for rule in self.expose] + [rule.stopped for rule in self.bridge]
         return tuple(problem for problems in by_rule for problem in problems)
+
+    def undecided_ratios(self) -> tuple[Problem, ...]:
+        """Return the tags that a CT ratio may have to multiply. They are reported like `stopped_mappings`."""
+        return tuple(
+            Problem(
+                (*device.tags[tag].path, "unit"),
+                f"{name}/{tag} in {device.tags[tag].point.unit}, which the CT ratio does not multiply, "
+                "because its scale or its users may allow for the ratio already",
+                "`primary` in this tag: false to multiply it, true to leave it",
+            )
+            for name, device in self.devices.items()
+            for tag in (device.ratio.undecided if device.ratio else ())
+        )
 
     def needed_files(self) -> list[ReferencedFile]:
         """Return each file that a start with this configuration reads."""

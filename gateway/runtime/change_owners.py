@@ -20,6 +20,7 @@ from gateway.pipeline.plan.changes.device_changes import device_consequences
 from gateway.pipeline.plan.changes.holds import Holds
 from gateway.pipeline.plan.changes.limit_changes import limit_consequences, stored_value_consequences
 from gateway.pipeline.plan.changes.load_changes import load_consequences
+from gateway.pipeline.plan.changes.ratio_changes import ratio_consequences
 from gateway.pipeline.plan.changes.retained_changes import retained_consequences
 from gateway.pipeline.status.history_changes import history_consequences
 from gateway.runtime.core import Core
@@ -34,6 +35,7 @@ def owners(core: Core, ports: Ports, holds: Holds) -> Iterator[tuple[str, Owner]
     yield "served values", served_value_consequences
     yield "bridges", partial(bridge_consequences, holds.bridges)
     yield "devices", device_consequences
+    yield "CT ratios", ratio_consequences
     yield "backlogs", partial(backlog_consequences, core.deliveries)
     yield "history", partial(history_consequences, ports.host(Journal))
     yield "retained topics", retained_consequences

@@ -89,6 +89,11 @@ _AFTER_LINKS: Final = (
         section=lambda compiled: compiled.site.stopped_mappings() or None,
         make=lambda _ports: StoppedMappings(),
     ),
+    ServiceKind(
+        name="ratios",
+        section=lambda compiled: compiled.site.undecided_ratios() or None,
+        make=lambda _ports: StoppedMappings(),
+    ),
 )
 
 

@@ -92,7 +92,7 @@ class WritingMachine(Machine):
                 if pdu[0] == 1:
                     pdu = bytes([1, 1, 0])
                 elif pdu[0] == 3:
-                    pdu = struct.pack(">BBH", 3, 2, self.registers[port])
+                    pdu = struct.pack(">BBH", 3, 2 * pdu[4], self.registers[port]) + bytes(2 * pdu[4] - 2)
                 else:
                     self.registers[port], pdu = int.from_bytes(pdu[-2:]), pdu[:5]
                     self.written.append((port, self.registers[port]))

@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
+import yaml
+from click.testing import CliRunner
 
+from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.config.mapfiles.maps import installed_maps
 from gateway.core.errors import ConfigError
@@ -31,6 +34,11 @@ def tags_of(folder, **keys):
         ({"convert": {"from": "W", "to": "kW"}}, "raw * 40", None),
         ({"unit": "W", "expr": "abs(value & 0xFF) / 1e3"}, "None", "(abs(value & 0xFF) / 1e3) * 40"),
         ({"unit": "A", "scale": {"factor": 2, "offset": 1}}, "raw * 2 + 1", "(value) * 40"),
+        *(({"unit": unit}, "raw * 40", None) for unit in ("KW", "KWH", "KVA", "Amps", "mwh", "kW h")),
+        ({"unit": "KW", "scale": 0.1, "primary": False}, "raw * 4", None),
+        ({"unit": "kVARh", "scale": 0.1}, "raw * 4", None),
+        ({"unit": "KW", "write": {}}, "None", None),
+        ({"unit": "Volts"}, "None", None),
         ({"unit": "V"}, "None", None),
         ({"unit": "Ah"}, "None", None),
         ({"unit": "A", "write": {}}, "None", None),
@@ -50,9 +58,10 @@ def test_only_measured_currents_powers_and_energies_are_multiplied(tmp_path, key
     assert (tags["twice"].expr, tags["twice"].scale, tags["power"].range) == ("2 * power", None, (0, 5))
 
 
-def test_the_range_of_a_map_is_multiplied(tmp_path):
+@pytest.mark.parametrize("keys", [SECONDARY, {"secondary": True}])
+def test_the_range_of_a_map_is_multiplied(tmp_path, keys):
     plain, multiplied = (
-        tags_of(tmp_path, use="nibe-s-series", ct_ratio=ratio, **SECONDARY)["power"] for ratio in (1, 40)
+        tags_of(tmp_path, use="nibe-s-series", ct_ratio=ratio, **keys)["power"] for ratio in (1, 40)
     )
     assert (plain.range, multiplied.range) == ((0, 100_000), (0, 4_000_000))
 
@@ -102,3 +111,13 @@ def test_a_map_of_the_site_accepts_a_ratio_unless_it_says_primary(tmp_path):
 def test_a_ratio_that_would_apply_twice_or_is_no_number_is_rejected(tmp_path, keys, message):
     with pytest.raises(ConfigError, match=message):
         tags_of(tmp_path, **keys)
+
+
+def test_an_imported_list_has_standard_spellings_so_its_scaled_tags_are_multiplied(tmp_path):
+    units = {"A": "A", "KW": "kW", "KWH": "kWh", "KVA": "kVA", "Amps": "A", "mW": "mW"}
+    rows = [f"t{n},{40001 + n},uint16,0.1,{unit}" for n, unit in enumerate(units)]
+    (tmp_path / "list.csv").write_text("\n".join(["name,address,type,scale,unit", *rows]))
+    result = CliRunner().invoke(cli, ["import", "csv", str(tmp_path / "list.csv")])
+    device = yaml.safe_load(result.stdout)["template"]
+    tags = tags_of(tmp_path, tags=device["tags"]).values()
+    assert [(tag.unit, str(tag.scale)) for tag in tags] == [(unit, "raw * 4") for unit in units.values()]

@@ -64,7 +64,10 @@ class DeviceCache:
             return None
         if template is not None and self._templates[template] != self._previous.templates.get(template):
             return None
-        return self._specs.get(name)
+        spec = self._specs.get(name)
+        if spec and spec.ratio and (spec.ratio.respelled or spec.ratio.undecided):
+            return None  # these tags depend on the rest of the site
+        return spec
 
     def record(self, name: str, node: Mapping) -> None:
         """Record the definition of a changed device, with its tag arrays expanded."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from collections.abc import Mapping as MappingOf
 from functools import cache, partial
 from typing import Any, Final
@@ -32,7 +32,7 @@ from gateway.config.resolve.links import DeviceLink, Links, has_file_fields, res
 from gateway.config.resolve.portable_maps import portable_map
 from gateway.config.resolve.tag_builder import WITHOUT_LINK, TagBuilder
 from gateway.config.resolve.templates import Templates, apply_defaults, as_mapping, with_defaults
-from gateway.config.site import DeviceSpec, ScanClass, TagSpec
+from gateway.config.site import DeviceSpec, RatioTags, ScanClass, TagSpec
 from gateway.config.tag_overrides import drop_obsolete_keys
 from gateway.config.tags.device_tags import OwnTags, summary_of
 from gateway.config.tags.tag_tables import TagTable
@@ -66,8 +66,13 @@ class Devices:
         known: DeviceCache,
         discovered: DiscoveredTags,
         patterns: DevicePatterns,
+        controlling: Container[str],
     ) -> None:
-        """`attributes` and `time_zone` are those of the site. Durations in tags are added to `scans`."""
+        """`attributes` and `time_zone` are those of the site. Durations in tags are added to `scans`.
+
+        `controlling` is the result of `ct_ratio.controlling_respelled`.
+        """
+        self._controlling = controlling
         self._time_zone = time_zone
         self._site_attributes = attributes
         self._known = known
@@ -221,15 +226,14 @@ class Devices:
         for error in errors:
             self._errors.add(self._add_link_key_hint(error, link.driver, settings), device=name)
         if previous is not None and previous.driver == link.driver:
-            specs = previous.tags
+            specs, ratio = previous.tags, previous.ratio
             self._reused_devices.add(name)
             intervals = tuple(scan for scan in previous.intervals if scan.name not in self._scans)
             self._tags.intervals.update((scan.name, scan) for scan in intervals)
         else:
+            ratio = None
             if model is not None and model.transformer_ratio() != 1:
-                ratio, table = settings.items[ct_ratio.KEY], None
-                report = partial(self._errors.add, device=name)
-                tags = ct_ratio.with_ct_ratio(tags, ratio, {position.file, ratio.place.file}, report)
+                table, (tags, ratio) = None, self._with_ratio(name, position, settings, model, tags)
             specs = self._tags.specs_of_table(name, link.driver, node, table)
             if not specs:
                 specs = self._tags.specs_of_tags(name, link.driver, tags, template)
@@ -259,6 +263,20 @@ class Devices:
             pattern=self._patterns.origins.get(name, ""),
             uids=Uids(uid_of(model), summary_of(specs, _tag_uids)) or NO_UIDS,
             intervals=intervals,
+            ratio=ratio,
+        )
+
+    def _with_ratio(
+        self, name: str, position: FilePosition, settings: Mapping, model: Device, tags: Mapping
+    ) -> tuple[Mapping, RatioTags]:
+        factor = settings.items[ct_ratio.KEY]
+        return ct_ratio.with_ct_ratio(
+            tags,
+            factor,
+            is_secondary=model.has_secondary_values(),
+            is_controlling=lambda tag: f"{name}/{tag}" in self._controlling,
+            own_files={position.file, factor.place.file},
+            report=partial(self._errors.add, device=name),
         )
 
     def _warn_missing_tags(self, name: str, position: FilePosition, *, is_empty: bool) -> None:

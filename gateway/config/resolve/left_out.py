@@ -35,7 +35,7 @@ def leave_out_calculated(
     if not lost:
         return
     remaining = {
-        f"{device}/{tag.name}": (device, tag, _references_pattern(device, tag.model.expr or ""))
+        f"{device}/{tag.name}": (device, tag, references_pattern(device, tag.model.expr or ""))
         for device, spec in devices.items()
         for tag in filter_tags(spec.tags, is_calculated).values()
     }
@@ -83,7 +83,7 @@ def _awaits_device(reference: str, errors: Collector, devices: Mapping[str, Devi
     return not is_known and not any(device in spec.tags for spec in devices.values())
 
 
-def _references_pattern(device: str, expr: str) -> re.Pattern[str]:
+def references_pattern(device: str, expr: str) -> re.Pattern[str]:
     """Return a regex that matches each tag an expression refers to: device/tag, a `*` pattern, or a tag of
     its own device.
     """

@@ -221,6 +221,10 @@ class Device(Model):
         """Return the key `ct_ratio`, if the driver's devices have it."""
         return 1
 
+    def has_secondary_values(self) -> bool:
+        """Return whether the ratio also applies to the tags of a built-in map."""
+        return False
+
     def heartbeat_output(self) -> str:
         """Return the address to which the driver writes a heartbeat, or an empty string."""
         return ""

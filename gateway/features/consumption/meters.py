@@ -53,7 +53,7 @@ class Meter(msgspec.Struct, frozen=True, kw_only=True):
 
     def converter(self) -> Callable[[float], float]:
         """Return the function that converts a value of the tag to the unit of its kind."""
-        linear = linear_conversion(standard_unit(self.point.unit), self.kind.unit)
+        linear = linear_conversion(self.point.unit, self.kind.unit)
         return (
             (lambda value: value) if linear is None or linear.factor == linear.divisor else linear.of_number
         )

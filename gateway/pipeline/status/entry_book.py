@@ -116,9 +116,7 @@ class EntryBook:
 
     def _dated(self, key: str, entry: MeterEntry, unit: str) -> Iterable[DatedEntry]:
         """Return the entry in a unit, or nothing if its readings cannot be converted."""
-        from gateway.pipeline.translate.units import standard_unit
-
-        factor = convert_stored(1.0, entry.unit, standard_unit(unit)) if entry.unit not in {"", unit} else 1.0
+        factor = convert_stored(1.0, entry.unit, unit) if entry.unit not in {"", unit} else 1.0
         readings = ((value or 0) * (factor or 0) for value in (entry.old_reading, entry.reading))
         return [] if factor is None else [DatedEntry(*entry.bounds_ns(self._zone), key, entry, *readings)]
 

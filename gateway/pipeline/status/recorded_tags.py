@@ -320,6 +320,8 @@ class ConfiguredTags:
             tags = None if key in seen else (self._points[device], uids.tags)
             digest.update(msgspec.msgpack.encode((device, uids.device, tags)))
             seen.add(key)
+        for spec in self._site.devices.values():  # an upgrade can rescale these without an edit
+            digest.update("".join(spec.ratio.respelled if spec.ratio else ()).encode())
         return digest.hexdigest()
 
     def stored_form(self, old: _Tags, source: ConfiguredTags | None) -> tuple[_Tags, Calculations]:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from gateway.core.changes.past_points import Conversion
+from gateway.core.values.unit_spellings import standard_spelling
 
 
 def is_unit_changed(old: str, new: str) -> bool:
-    """Return whether a unit was replaced. Adding or removing one does not change what numbers mean."""
-    return bool(old and new) and old != new
+    """Return whether a unit was replaced. Adding, removing or respelling one changes no number's meaning."""
+    return bool(old and new) and old != new and standard_spelling(old) != standard_spelling(new)
 
 
 def is_any_unit_changed(old: Sequence[str], new: Sequence[str]) -> bool:

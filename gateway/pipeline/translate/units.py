@@ -12,6 +12,7 @@ from fractions import Fraction
 from typing import Final
 
 from gateway.core.changes.past_points import Conversion
+from gateway.core.values.unit_spellings import standard_spelling
 from gateway.pipeline.translate.errors import did_you_mean
 
 _INCH: Final = Fraction("0.0254")
@@ -69,16 +70,11 @@ QUANTITIES: Final[dict[str, dict[str, tuple[Fraction, Fraction]]]] = {
     },
 }
 _QUANTITY_OF: Final = {unit: quantity for quantity, units in QUANTITIES.items() for unit in units}
-_SPELLINGS: Final = {
-    "m3": "m³", "m^3": "m³", "ft3": "ft³", "l": "L", "m3/h": "m³/h", "l/s": "L/s", "l/min": "L/min",
-    "l/h": "L/h", "kwh": "kWh", "KWh": "kWh", "KWH": "kWh", "wh": "Wh", "kw": "kW", "KW": "kW",
-    "VArh": "varh", "kVArh": "kvarh", "kVARh": "kvarh", "VAr": "var", "kVAr": "kvar", "kVAR": "kvar",
-}  # fmt: skip
 
 
 def standard_unit(unit: str) -> str:
     """Return the standard spelling of a known unit, such as `m³` for `m3`, or else an empty string."""
-    return unit if unit in _QUANTITY_OF else _SPELLINGS.get(unit, "")
+    return spelling if (spelling := standard_spelling(unit)) in _QUANTITY_OF else ""
 
 
 def quantity_of(unit: str) -> str:
@@ -101,6 +97,7 @@ class UnitError(ValueError):
 
 def linear_conversion(source: str, target: str) -> Conversion | None:
     """Return the conversion between two units, or None unless both are known units of one quantity."""
+    source, target = standard_unit(source), standard_unit(target)
     units = next((units for units in QUANTITIES.values() if source in units), {})
     if target not in units:
         return None
@@ -127,7 +124,7 @@ def conversion(source: str, target: str) -> str:
 
 def _units_of_same_quantity(key: str, unit: str) -> dict[str, tuple[Fraction, Fraction]]:
     for units in QUANTITIES.values():
-        if unit in units:
+        if standard_unit(unit) in units:
             return units
     all_units = [name for units in QUANTITIES.values() for name in units]
     raise UnitError(

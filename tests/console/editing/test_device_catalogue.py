@@ -128,6 +128,16 @@ def test_the_form_has_the_ct_ratio(open_page, console, host):
     assert drafted(console.client("erik"), "devices", "feed")["ct_ratio"] == 40
 
 
+def test_a_ratio_for_a_meter_that_can_apply_it_needs_consent(open_page, console, host):
+    page = open_page("erik", "devices?add=device")
+    choose_device(page, "use:eastron-sdm630")
+    fill(page, {"name": "main", "link.host": host, "ct_ratio": "40"})
+    with pytest.raises(AssertionError, match="switch on “Multiply in the gateway”"):
+        save(page)
+    save(page, {"secondary": "true"})
+    assert drafted(console.client("erik"), "devices", "main")["secondary"] is True
+
+
 def test_the_search_finds_a_map_by_its_aliases(open_page):
     page = open_page("erik", "devices?add=device")
     for query, found in {

@@ -9,7 +9,7 @@ import pytest
 from gateway.core.point import ValueType
 from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
 from gateway.pipeline.translate.expressions.expression_inverse import invert
-from gateway.pipeline.translate.units import QUANTITIES, UnitError, conversion
+from gateway.pipeline.translate.units import QUANTITIES, UnitError, conversion, standard_unit
 
 
 @pytest.mark.parametrize(
@@ -70,3 +70,24 @@ def test_unknown_or_incompatible_units_are_rejected() -> None:
         conversion("cal", "J")
     with pytest.raises(UnitError, match="to: found 'm' for 'psi', expected one of Pa"):
         conversion("psi", "m")
+
+
+@pytest.mark.parametrize(
+    ("unit", "spellings"),
+    [
+        ("kWh", ["KWH", "kwh", "kW h", "kW·h", "kWhr", "Kilowatt-hours"]),
+        ("A", ["Amps", "AMPERE", "amp"]),
+        ("kvarh", ["kVArh", "KVARH"]),
+        ("kVA", ["KVA", "kva"]),
+        ("MWh", ["MWH", "megawatt hours"]),
+        ("mA", ["milliamps"]),
+        ("", ["mW", "mw", "mwh", "MA", "MV", "mvar", "Ah", "a", "mPa"]),
+    ],
+)
+def test_spellings_are_understood_and_milli_is_never_mega(unit: str, spellings: list[str]) -> None:
+    assert {standard_unit(spelling) for spelling in spellings} == {unit}
+
+
+def test_every_standard_unit_is_its_own_spelling() -> None:
+    units = [unit for units in QUANTITIES.values() for unit in units]
+    assert [standard_unit(unit) for unit in units] == units

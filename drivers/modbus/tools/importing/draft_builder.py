@@ -22,6 +22,7 @@ from gateway.config.parsing.tree import FilePosition
 from gateway.config.parsing.tree import Mapping as Tree
 from gateway.config.values import duration_text, is_name
 from gateway.core.errors import ConfigError
+from gateway.core.values.unit_spellings import respelled
 
 TABLES: Final = {
     "coil": Table.COILS,
@@ -125,6 +126,8 @@ class DraftBuilder:
         If the driver would reject it, add a remark with the reason and return None.
         """
         settings = {key: value for key, value in keys.items() if value is not None}
+        if isinstance(unit := settings.get("unit"), str):
+            settings["unit"] = respelled(unit)
         error = _validation_error(settings)
         if error is not None:
             self.remark(position, f"'{source_name}' is skipped: {error}")

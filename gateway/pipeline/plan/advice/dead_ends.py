@@ -70,6 +70,7 @@ def dead_ends(compiled: CompiledSite) -> Iterator[Problem]:
         if isinstance(server, ServerWithAmbiguousWrites):
             yield from server.ambiguous_writes
     yield from site.stopped_mappings()
+    yield from site.undecided_ratios()
     yield from undeclared_switches(site)
     yield from unserved_types(site)
     yield from unfit_ranges(site)

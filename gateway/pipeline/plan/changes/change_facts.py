@@ -20,6 +20,7 @@ from gateway.pipeline.plan.changes.device_changes import device_facts
 from gateway.pipeline.plan.changes.history_facts import history_facts
 from gateway.pipeline.plan.changes.limit_changes import limit_facts
 from gateway.pipeline.plan.changes.load_changes import load_facts
+from gateway.pipeline.plan.changes.ratio_changes import ratio_facts
 from gateway.pipeline.plan.changes.retained_changes import retaining_rules
 from gateway.pipeline.plan.changes.returning_writes import write_facts
 from gateway.pipeline.plan.changes.reused_names import without_uid
@@ -76,5 +77,6 @@ def _facts(compiled: CompiledSite) -> Iterator[msgspec.Struct | None]:
     yield limit_facts(compiled)
     yield bridge_facts(compiled.site)
     yield device_facts(compiled)
+    yield ratio_facts(compiled.site)
     yield flow_facts(compiled)
     yield without_uid(compiled.site)

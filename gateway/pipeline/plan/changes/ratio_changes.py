@@ -1,0 +1,54 @@
+"""Lists the tags that a new or changed CT ratio multiplies, and those that it does not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.config.tags.virtual import is_read
+from gateway.core.changes.change_plan import Change, Consequence, Impact
+
+
+class _Ratio(msgspec.Struct, frozen=True):
+    factor: float
+    multiplied: list[str]  # each as `tag (unit)`
+    others: list[str]
+
+
+class RatioFacts(msgspec.Struct, frozen=True):
+    """The devices that have a CT ratio."""
+
+    devices: dict[str, _Ratio]
+
+
+def ratio_facts(site: Site) -> RatioFacts | None:
+    """Describe the CT ratios of a configuration."""
+    devices = {}
+    for name, device in site.devices.items():
+        if device.ratio is not None:
+            multiplied = set(device.ratio.multiplied)
+            devices[name] = ratio = _Ratio(device.model.transformer_ratio(), [], [])
+            for tag, spec in device.tags.items():
+                if is_read(spec.model):
+                    text = f"{tag} ({spec.point.unit or 'no unit'})"
+                    (ratio.multiplied if tag in multiplied else ratio.others).append(text)
+    return RatioFacts(devices) if devices else None
+
+
+def ratio_consequences(change: Change) -> Iterator[Consequence]:
+    """Yield both lists for the devices whose ratio or tags change."""
+    old, new = change.old(RatioFacts) or RatioFacts({}), change.new(RatioFacts) or RatioFacts({})
+    before = {change.succession.devices.get(name): ratio for name, ratio in old.devices.items()}
+    changed = {name: ratio for name, ratio in new.devices.items() if before.get(name) != ratio}
+    multiplied = [
+        f"{name}, by {it.factor:g}: {', '.join(it.multiplied) or 'none'}" for name, it in changed.items()
+    ]
+    others = [f"{name}: {', '.join(ratio.others)}" for name, ratio in changed.items() if ratio.others]
+    for summary, items in (
+        ("The CT ratio multiplies these tags.", multiplied),
+        ("The CT ratio does not multiply these tags.", others),
+    ):
+        if items:
+            yield Consequence(subject="CT ratios", impact=Impact.NOTE, summary=summary, items=tuple(items))
