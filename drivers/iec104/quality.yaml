@@ -173,7 +173,7 @@ controlled station:
   a common address in octets that a spreadsheet has saved as a number: {status: todo, kind: not-planned, why: "1.10 is saved as 1.1 and 1.0 as 1, which the import cannot detect. The preview shows the resulting address. Format the cells as text, or write 1/10"}
   the position of a command whose served signal alone is inverted: {status: todo, kind: not-planned, why: "a served point has one expr for both directions, so the import serves the command with command_only, and its termination follows the confirmation. Invert a single point in the tag's expr instead"}
   structured object addresses of two octets in a signal list, or in two orders: {status: todo, kind: not-planned, why: "a spreadsheet reads 10.20 as 10.2, so only three octets are accepted. One order applies to the source and the servers"}
-  a form requires the scale of a float while the draft has other errors: {status: todo, kind: defect, why: "the points of an invalid draft are not known, so a new scaled or normalized point is accepted without its scale"}
+  a form requires the scale of a float while the draft has other errors: {status: done, proof: [tests/pipeline/plan/test_served_numbers.py]}
   a batch of flagged values passes served expressions in linear time: {status: todo, kind: defect, why: "each one searches the batch"}
   clients that request only changes learn that an unread tag is overdue: {status: todo, kind: defect, why: "its value and quality stay the same"}
   a tag whose pulse the gateway times performs the pulse of a double command, or rejects it: {status: done, proof: [tests/drivers/iec104/test_iec104_qualifiers.py, tests/conversions/test_every_pair.py]}

@@ -43,6 +43,7 @@ from gateway.config.resolve.reading import HostSections
 from gateway.config.resolve.result_types import settle_result_types
 from gateway.config.resolve.rules import Rules
 from gateway.config.resolve.sections import read_console, read_scans, read_section
+from gateway.config.resolve.served_tables import ValidExposures
 from gateway.config.resolve.supplied import read_supplies
 from gateway.config.resolve.templates import merge_maps
 from gateway.config.site import BridgeRule, ExposeRule, Habits, Site
@@ -75,6 +76,7 @@ class Report(msgspec.Struct, frozen=True):
     left_out: tuple[str, ...] = ()  # the warnings about parts that do not run
     missing: tuple[str, ...] = ()  # see `Collector.missing`
     unreadable_files: dict[str, UnreadableFile] = {}  # by error
+    exposures: ValidExposures | None = None  # instead of `site`, if the files could be read
 
 
 def load(
@@ -156,10 +158,11 @@ def _check(
     return Report(
         errors,
         tuple(collector.warnings()),
-        None if errors else site,
+        None if errors or isinstance(site, ValidExposures) else site,
         tuple(collector.left_out),
         tuple(dict.fromkeys(collector.missing)),
         collector.unreadable_files,
+        site if isinstance(site, ValidExposures) else None,
     )
 
 
@@ -191,7 +194,7 @@ def _assemble(
     sources: Sources,
     before: Site | None,
     controlling: Container[str],
-) -> Site | None:
+) -> Site | ValidExposures:
     _version(root, collector)
     gateway = read_section(GatewaySection, "gateway", root, collector)
     http = read_section(HttpSection, "http", root, collector)
@@ -308,7 +311,9 @@ def _assemble(
     leave_out_tag_keys(specs, locator.root, collector)
     _report_denials(root, sources, collector)
     if gateway is None or http is None or journal is None or console is None or collector:
-        return None
+        return ValidExposures(
+            expose=(*expose, *server_bridges), devices={**specs, **calculated.devices}, located=locator
+        )
     return Site(
         version=version_of(root, known_devices.entry),
         name=gateway.name,

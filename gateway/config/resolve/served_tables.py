@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+import msgspec
 
 from gateway.config.models import EventServerLink, ServerLink
 from gateway.config.resolve.calculated import CalculatedTag, ResettableCounterTag
@@ -13,6 +15,7 @@ from gateway.config.server_events import server_events, status_points
 from gateway.config.site import DeviceSpec, ExposedPoint, ExposeRule, Site
 from gateway.config.tag import Tag
 from gateway.core.changes.served_table import HELD_PREFIX, EventSource, Row, ServedTable
+from gateway.core.errors import Problem
 from gateway.core.point import INTERNAL_PREFIX, Priority
 
 
@@ -58,7 +61,15 @@ def numbered_points(site: Site, server: str) -> list[tuple[ExposeRule, ExposedPo
     return [(rule, point) for rule in site.exposed_on(server) if is_numbered(rule) for point in rule.points]
 
 
-def source_tag(site: Site, exposed: ExposedPoint) -> str:
+class ValidExposures(msgspec.Struct, frozen=True, kw_only=True):
+    """The served points that are known although a configuration has errors. The fields are as in `Site`."""
+
+    expose: tuple[ExposeRule, ...]
+    devices: Mapping[str, DeviceSpec]
+    located: Callable[[Iterable[Problem]], list[str]]
+
+
+def source_tag(site: Site | ValidExposures, exposed: ExposedPoint) -> str:
     """Return the configured tag from which an exposed point takes its values, as `device/tag`."""
     device, tag = exposed.device, exposed.declared.tag
     while device.startswith(INTERNAL_PREFIX) and not device.startswith(HELD_PREFIX):

@@ -67,3 +67,25 @@ def test_a_site_without_the_scale_stays_valid_and_editable(rig):
     assert rig.edit({"op": "rename", "path": [*tags, "voltage"], "value": "u"})[0] == 200
     code, body = rig.edit({"op": "set", "path": [*tags, "count", "scale"], "value": 0.1})
     assert (code, "the float works/count as an integer on iec" in body["detail"]) == (422, True)
+
+
+def test_a_form_needs_the_scale_while_the_draft_has_other_errors(rig):
+    known = entry("iec", {"at": 1, "type": "scaled"})
+    rig.main.write_text(f"{SITE}expose: [{known}]")
+    broken = (
+        f"{SITE.replace('float32', 'float31')}      level: {{at: 'hr:4', type: float32}}\nexpose: [{known}]"
+    )
+    _, file = rig.request("GET files/gateway.yaml")
+    draft = {"files": {"gateway.yaml": broken}, "based_on": {"gateway.yaml": file["digest"]}}
+    assert rig.request("PUT draft", draft)[0] == 204
+    repair = {"op": "set", "path": ["devices", "works", "tags", "voltage", "type"], "value": "float32"}
+    other_error = {"files": {"gateway.yaml": broken.replace("float31", "float32") + "\nscan: {slow: often}"}}
+    assert rig.edit(repair)[0] == 200  # it reveals only the point that the site already has
+
+    assert rig.request("PUT draft", draft | other_error)[0] == 204
+    for link, keys, *_ in INTEGERS[0], INTEGERS[2]:
+        point = keys | {"at": 2} if link == "iec" else keys
+        code, body = rig.edit({"op": "add", "path": ["expose"], "value": entry(link, point, "works/level")})
+        assert (code, "the float works/level as an integer" in body["detail"]) == (422, True)
+        scaled = entry(link, point | {"scale": 1}, "works/level")
+        assert rig.edit({"op": "add", "path": ["expose"], "value": scaled})[0] == 200

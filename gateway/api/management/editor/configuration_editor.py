@@ -291,9 +291,10 @@ class DraftEditor:
                 errors, earlier, proposal.edit, self.drafts.shared_workspace(proposal.after)
             )
         )
-        if not earlier:  # otherwise it is unknown which of them the draft had before
-            new = [line for place, line in unscaled.items() if place not in dry_run.unscaled]
-            faults += await self.faults(proposal, new)
+        new = unscaled.keys() - dry_run.unscaled.keys()
+        if new and earlier:  # an error can hide a point that the files on disk already have
+            new -= (await self._check({})).unscaled.keys()
+        faults += await self.faults(proposal, [line for place, line in unscaled.items() if place in new])
         if faults:
             count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
             raise ApiError(422, f"{count}: {faults[0].text}", faults=tuple(faults[:FAULTS_MAX]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from gateway.config.load import ConfigErrors
-from gateway.config.resolve.served_tables import source_tag
+from gateway.config.resolve.served_tables import ValidExposures, source_tag
 from gateway.config.section_models.servers import SCALE_EXPECTED
 from gateway.config.site import Site
 from gateway.core import quality as q
@@ -14,7 +14,7 @@ from gateway.core.formatting import exact
 from gateway.core.point import ValueType
 
 
-def unscaled_floats(site: Site) -> dict[str, Problem]:
+def unscaled_floats(site: Site | ValidExposures) -> dict[str, Problem]:
     """Return the floats that lose their decimals without a `scale`, by their server and address.
 
     A site with such points runs, but no import or form may add one.

@@ -109,19 +109,21 @@ def _dry_run(
     from gateway.pipeline.plan.advice.served_numbers import unscaled_floats
 
     report = check(path, kinds, before=None if running is None else running.site)
+    served, unscaled = report.site or report.exposures, {}
+    if served is not None:
+        unscaled = {place: served.located([problem])[0] for place, problem in unscaled_floats(served).items()}
     if report.site is None:
-        return ConfigDryRunResult(errors=report.errors, warnings=report.warnings)
+        return ConfigDryRunResult(errors=report.errors, warnings=report.warnings, unscaled=unscaled)
     links = {} if running is None else running.links
     layouts = () if running is None else running.layouts
     try:
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
     except ConfigErrors as error:
-        return ConfigDryRunResult(errors=error.errors, warnings=report.warnings)
-    unscaled = unscaled_floats(report.site)
+        return ConfigDryRunResult(errors=error.errors, warnings=report.warnings, unscaled=unscaled)
     effect = _compare(running, compiled) if running is not None and with_effect else None
     return ConfigDryRunResult(
         warnings=(*report.warnings, *report.site.located(dead_ends(compiled))),
-        unscaled={place: report.site.located([problem])[0] for place, problem in unscaled.items()},
+        unscaled=unscaled,
         version=report.site.version,
         effect=effect,
         description=b"" if effect is None else describe(compiled),
