@@ -54,8 +54,8 @@ class Links:
         self._kinds = kinds
         self._errors = errors
         self._drivers: dict[str, str] = {}  # link → driver, including invalid links
-        # connection or port → file position of the link that uses it
-        self._owners: dict[str, FilePosition] = {}
+        # connection or port → name and file position of the link that uses it
+        self._owners: dict[str, tuple[str, FilePosition]] = {}
         self.specs: dict[str, LinkSpec] = {}
         self._unusable: set[str] = set()  # links whose driver cannot be used
         self.left_out: set[str] = set()  # devices on unusable links
@@ -108,10 +108,8 @@ class Links:
         model = resolve_file_paths(model, node, position, self._errors, connection)
         spec = self._spec("links", str(name), driver, model)
         key_position = locate(node, (model.wire_key(),), position)
-        if (
-            self._claim_connection(spec, key_position, advice="one link per connection or port")
-            and not model_errors
-        ):
+        advice = "another address" if isinstance(model, ServerLink) else ""
+        if self._claim_connection(spec, key_position, advice=advice) and not model_errors:
             self.specs[spec.name] = spec
 
     def _spec(self, section: str, name: str, driver: str, model: Link) -> LinkSpec:
@@ -142,8 +140,9 @@ class Links:
         wire = spec.model.wire()
         if wire is None:
             return True
-        first = self._owners.setdefault(wire, position)
+        owner, first = self._owners.setdefault(wire, (spec.name, position))
         if first != position:
+            advice = advice or f"another address, or the devices on the existing link '{owner}'"
             self._errors.add((position, f"a second link that uses {wire}", f"{advice} (first: {first})"))
         return first == position
 
