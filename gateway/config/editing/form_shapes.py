@@ -17,7 +17,7 @@ from gateway.config.form_vocabulary import OTHER, STANDARD, default_label, group
 from gateway.config.model import Model
 from gateway.config.secret_marks import KEYWORD, Secret
 from gateway.config.secrets.secret_fields import fields_of
-from gateway.config.values import BYTES, DURATION_SCHEMA, NANOSECONDS
+from gateway.config.values import BYTES, DURATION_SCHEMA, NANOSECONDS, FileRef
 
 _MODEL: Final = "x-model"
 _SHORT_FORM: Final = 6  # a model without hints shows all its keys if it has no more than this
@@ -46,6 +46,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     title: str = ""  # of the typed value or choice, among the alternatives
     units: tuple[str, ...] = ()  # of a duration or a size
     is_secret: bool = False  # it names a secret file
+    is_file: bool = False  # it names another file, or a list of them, which the form can upload
     inline_secret: str = ""  # the `x-secret` of a value that is written to the YAML: value, url or entries
     items: Shape | None = None  # a list
     length: int = 0  # of the list, if it is fixed
@@ -207,7 +208,7 @@ class Shapes:
                 if key in properties
             ]
             if model is not None:
-                fields = [_with_implied_secret(field, model) for field in fields]
+                fields = [_with_mark(field, model) for field in fields]
             self.groups[name] = Group(
                 about=" ".join(schema.get("description", "").partition("\n\n")[0].split()),
                 fields=tuple(
@@ -259,10 +260,14 @@ def _help(field: FormField, fields: Collection[FormField]) -> str:
     )
 
 
-def _with_implied_secret(field: FormField, model: type[BaseModel]) -> FormField:
-    """Mark a field that is a secret only by its name, such as a plug-in's `password`."""
+def _with_mark(field: FormField, model: type[BaseModel]) -> FormField:
+    """Mark what the schema does not show: a file, or a secret only by its name, such as `password`."""
     declared = fields_of(model).get(field.key)
-    if declared is None or not isinstance(declared.mark, Secret):
+    if declared is None:
+        return field
+    if FileRef() in (declared.mark, declared.entries and declared.entries.mark):
+        return replace(field, shape=replace(field.shape, is_file=True))
+    if not isinstance(declared.mark, Secret):
         return field
     return replace(field, shape=replace(field.shape, inline_secret=Secret.kind))
 

@@ -147,7 +147,7 @@ class EditRoutes:
 
     async def _entries(self, request: Request) -> Response:
         query = request.fields(EntriesQuery)
-        path = _parse_path(query.path)
+        path = parse_path(query.path)
 
         def build(draft: OpenDraft, workspace: Workspace) -> Response:
             entries = Entries(workspace, self._editor.drafts.files().texts.placeholder)
@@ -244,7 +244,8 @@ class EditRoutes:
         return states
 
 
-def _parse_path(text: str) -> tuple[str | int, ...]:
+def parse_path(text: str) -> tuple[str | int, ...]:
+    """Decode the query parameter `path`. Raises `ApiError`."""
     expected = f'a JSON list of at most {DEPTH_MAX} keys and list indexes, such as ["devices","boiler"]'
     try:
         path = msgspec.json.decode(text, type=tuple[str | int, ...])

@@ -20,6 +20,7 @@ from gateway.api.management.editor.configuration_edit_routes import EditRoutes
 from gateway.api.management.editor.configuration_editor import DraftEditor
 from gateway.api.management.editor.configuration_files import ConfigurationFiles
 from gateway.api.management.editor.configuration_tag_files import TagFileRoutes
+from gateway.api.management.editor.configuration_uploads import Uploads
 from gateway.api.management.restart import RestartRoutes
 from gateway.api.ports import Configuration, Ports
 from gateway.core.errors import StorageError
@@ -73,6 +74,7 @@ def configuration_resource(
             *restart.routes(),
             *EditRoutes(editor).routes(),
             *TagFileRoutes(editor, worker).routes(),
+            Uploads(editor, ports.filesystem, configuration.main_file, worker=worker, log=log).route(),
         ],
         try_out=configuration.try_out,
         worker=worker,
