@@ -1,10 +1,10 @@
 """The plug-in entry point of the MQTT driver. Each part is imported on demand."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import ClassVar, Final
 
 from gateway.config.plugins.packages import lazy_part
-from gateway.core.plugin import DriverPlugin
+from gateway.core.plugin import DriverPlugin, ImportFormat
 
 
 class MqttPlugin(DriverPlugin):
@@ -40,6 +40,11 @@ class MqttPlugin(DriverPlugin):
             "ValidatingTarget",
         ),
     }
+
+    def import_formats(self) -> Sequence[ImportFormat]:
+        from drivers.mqtt.tools.import_sample import FORMATS
+
+        return FORMATS
 
 
 PLUGIN: Final = MqttPlugin()

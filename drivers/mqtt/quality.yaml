@@ -77,6 +77,7 @@ writing:
 tools:
   probe and simulate: {status: done, proof: [tests/drivers/mqtt/test_mqtt_tools.py]}
   browsing topics and fields: {status: done, proof: [tests/drivers/mqtt/test_mqtt_browse.py, tests/console/editing/test_browse_page.py]}
+  importing the fields of a sample message: {status: done, proof: [tests/console/pages/test_remedies.py]}
   maps for Zigbee2MQTT, Shelly, Tasmota, The Things Stack and ChirpStack: {status: done, how: "written from documentation, not tried with real devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 conformance:
