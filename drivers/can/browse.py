@@ -61,8 +61,8 @@ class CanBrowser:
         database = Database([*messages, *(common_parameters().messages if self._is_j1939 else ())])
         if not database.messages:
             raise ConfigError(
-                f"link {target.link.name} has no database: add a DBC, KCD, SYM or ARXML file to the link, or "
-                "import a file here"
+                f"link {target.link.name} has no database: give the link a DBC, KCD, SYM or ARXML file. "
+                "Tags that you import from such a file need none"
             )
         self._database: Final = database
         self._messages: Final = database.by_name

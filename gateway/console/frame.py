@@ -70,6 +70,7 @@ class Frame:
         self._templates.filters["time"] = self._time
         self._templates.filters["shown"] = lambda value, tag: format_value(replace(tag, decimals=None), value)
         self._templates.filters["exact"] = exact
+        self._templates.filters["advice"] = Markup("<gateway-advice>{}</gateway-advice>").format  # advice.js
         self._templates.globals["render"] = _render_panel
 
     def render(
@@ -125,6 +126,8 @@ class Frame:
         code = error.problem.status
         context = {"code": code, "reason": error.problem.detail}
         scripts = ("retry.js",) if code == 503 and request.method == "GET" else ()
+        if code == 404:
+            scripts = ("renamed.js",)
         return self.render(
             request, "refused.html", context, code=code, scripts=scripts, headers=error.headers
         )

@@ -75,15 +75,15 @@ class JsonLines(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return `<6>{"level":…,"logger":…,"message":…, fields…}`. journald adds the time."""
         out: dict[str, Any] = {"level": record.levelname.lower(), "logger": record.name}
-        out["message"] = _redact(record.getMessage())
+        out["message"] = redact_urls(record.getMessage())
         out.update(
             {
-                key: _redact(text) if isinstance(text, str) else text
+                key: redact_urls(text) if isinstance(text, str) else text
                 for key, text in extra_fields(record).items()
             }
         )
         if record.exc_info:
-            out["exception"] = _redact(self.formatException(record.exc_info))
+            out["exception"] = redact_urls(self.formatException(record.exc_info))
         return f"<{PRIORITY.get(record.levelname, 6)}>{json.dumps(out, default=str, ensure_ascii=False)}"
 
 
@@ -108,7 +108,7 @@ class TerminalLines(logging.Formatter):
             line += f"  {facts}"
         if record.exc_info:
             line += "\n" + self.formatException(record.exc_info)
-        return _redact(line)
+        return redact_urls(line)
 
 
 def format_message(record: logging.LogRecord) -> str:
@@ -116,10 +116,10 @@ def format_message(record: logging.LogRecord) -> str:
     text = "  ".join(part for part in (record.getMessage(), _format_fields(record)) if part)
     if record.exc_info:
         text += "\n" + logging.Formatter().formatException(record.exc_info)
-    return _redact(text)
+    return redact_urls(text)
 
 
-def _redact(text: str) -> str:
+def redact_urls(text: str) -> str:
     """Return the text without logins and tokens in URLs, which exceptions of libraries may quote."""
     if "://" not in text:
         return text

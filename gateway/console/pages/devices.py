@@ -13,6 +13,7 @@ import msgspec
 
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
+from gateway.console.pages.diagnosis import diagnose_outage
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.core.formatting import format_count
 
@@ -98,6 +99,7 @@ async def show_device(request: PageRequest) -> dict[str, Any]:
     device = _drafted(name, entry, running) if edits else running.get(name) or _not_running(name)
     return {
         "device": device,
+        "diagnosis": await diagnose_outage(request, device=name) if device["level"] == "bad" else None,
         "actions": () if query.part else await request.fill("device-actions"),
         "tags": [{**tag, "address": _address(tag.get("keys", {}), entry)} if edits else tag for tag in tags],
         "query": query,

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Mapping
+from itertools import groupby
+from operator import itemgetter
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
@@ -25,7 +26,6 @@ _INNER_PARTS: Final = {  # by the kind or the id of a component
 _KINDS_WITH_PAGE: Final = ("link", "uplink", "server")
 _UNHEALTHY_STATES: Final = ("down", "degraded")
 USAGE_WARNING_RATIO: Final = 0.9  # fraction of memory or disk in use at which the figure is highlighted
-_ALARM: Final = re.compile(r"alarm=(?P<name>.+?) priority=(?P<priority>\w+) text=(?P<text>.+?)( value=\S+)?")
 
 
 class FirstStep(NamedTuple):
@@ -78,7 +78,7 @@ async def show_overview(request: PageRequest) -> dict[str, Any]:
         "memory_used": machine["memory_used_bytes"] / machine["memory_bytes"],
         "full": USAGE_WARNING_RATIO,
         "failed_commands": status.get("commands", {}).get("failures", ()),
-        "notices": [_split_notice(notice) for notice in reversed(status["notices"])],
+        "notices": _recent_messages(status["notices"]),
     }
 
 
@@ -160,9 +160,27 @@ def _has_inputs(status: Mapping[str, Any]) -> bool:
     return has_tags or any(component["kind"] == "source" for component in status["components"])
 
 
-def _split_notice(notice: Mapping[str, Any]) -> dict[str, str]:
-    """Split a notice such as `link is down  link=crane address=…` into its message and its fields."""
-    text, _, facts = notice["text"].partition("  ")
-    if alarm := _ALARM.fullmatch(facts):
-        text, facts = f"Alarm: {alarm['text']}", f"{alarm['name']}, {alarm['priority']} priority"
-    return {**notice, "text": text, "facts": facts}
+def _recent_messages(notices: list[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """Return the log messages, the latest first. One that repeats is listed once, with its count."""
+    worded = map(_worded_notice, reversed(notices))
+    runs = (list(run) for _, run in groupby(worded, key=itemgetter("text", "facts")))
+    return [{**run[0], "repeats": len(run)} for run in runs]
+
+
+def _worded_notice(notice: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a log message as a sentence with its reason, and its other fields by their titles."""
+    text, facts = notice.get("message", notice["text"]), dict(notice.get("fields", {}))
+    if "alarm" in facts and "text" in facts:
+        text = f"alarm: {facts.pop('text')}"
+        facts.pop("value", None)  # the Alarms page has it with its unit
+    if reason := facts.pop("reason", "") or facts.pop("error", ""):
+        text = f"{text}: {reason}"
+    return {
+        **notice,
+        "text": text[:1].upper() + text[1:],
+        "facts": {
+            name.replace("_", " ").capitalize(): value
+            for name, value in facts.items()
+            if value not in {"", "None"}
+        },
+    }

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from gateway.api.management.tags.tag_image import Row
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
+from gateway.console.pages.diagnosis import diagnose_tag
 from gateway.console.pages.trends import read_recording
 from gateway.core.encoding.float32 import shortest_floats
 
@@ -57,18 +58,10 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
 
 
 async def _diagnosis(request: PageRequest, row: Row) -> dict[str, Any]:
-    diagnosis = await request.read(f"/diagnosis/{quote(row.name)}")
+    diagnosis = await diagnose_tag(request, row.name)
     if good := diagnosis["last_good"]:
         [good["value"]] = shortest_floats([good["value"]])  # the digits that the live value had
-    certificates = []
-    if diagnosis["cause"] == "no_connection" and request.visitor.may("engineer"):
-        certificates = (await request.glance("/certificates"))["certificates"]
-    return {
-        "diagnosis": diagnosis if diagnosis["cause"] else None,
-        "has_rejected_certificate": any(
-            item["link"] == diagnosis["link"] and item["use"] == "rejected" for item in certificates
-        ),
-    }
+    return {"diagnosis": diagnosis if diagnosis["cause"] else None}
 
 
 async def _manual_changes(request: PageRequest, row: Row) -> dict[str, Any]:

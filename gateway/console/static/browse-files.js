@@ -4,7 +4,10 @@ import { api } from "./console.js";
 import { button } from "./dialogs.js";
 import { edit } from "./draft.js";
 import { element } from "./elements.js";
-import { parseJson } from "./json.js";
+import { readAllChildren, readEntry } from "./entry-schema.js";
+import { parseJson, toJson } from "./json.js";
+
+const SOURCE_KEYS = ["at", "bit", "bits", "topic", "type"]; // tags that agree in these read the same value
 
 /** Lists the maps that match the filter. `onUse(map)` is called once the draft uses one. */
 export function showMaps({ maps, template }, device, onUse) {
@@ -34,5 +37,15 @@ export function showMaps({ maps, template }, device, onUse) {
   filter.oninput();
 }
 
-/** Returns the tags that an import job has read from a file. */
-export const importedTags = async (job) => (await api("GET", `browse/imports/${encodeURIComponent(job)}`, undefined, { parse: parseJson })).tags;
+/** Returns the tags that an import job has read from a file. One that the device already has is `configured` under that name. */
+export async function importedTags(job, device) {
+  const [{ tags }, entry, existing] = await Promise.all([
+    api("GET", `browse/imports/${encodeURIComponent(job)}`, undefined, { parse: parseJson }), readEntry(["devices", device]), readAllChildren(["devices", device, "tags"])]);
+  const source = (name, ...layers) => {
+    const keys = Object.assign({ at: name }, entry.template_defaults, entry.value?.defaults, ...layers);
+    return toJson(SOURCE_KEYS.map((key) => String(keys[key] ?? "")));
+  };
+  const names = new Map(existing.filter(({ value, read_only: isReadOnly }) => value !== null || isReadOnly) // null removes a template's tag
+    .map(({ key, inherited, value }) => [source(key, inherited, value), String(key)]));
+  return tags.map((tag) => ({ ...tag, configured: names.get(source(tag.name, tag.keys)) }));
+}

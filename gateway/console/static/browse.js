@@ -1,5 +1,6 @@
 // The page "Find tags": live values, device maps and imported files on one side, the picked tags on the other.
 
+import { adviceNodes } from "./advice.js";
 import { importedTags, showMaps } from "./browse-files.js";
 import { Picks, keysText } from "./browse-picks.js";
 import { BrowseSession } from "./browse-session.js";
@@ -9,6 +10,7 @@ import { review } from "./draft.js";
 import { element } from "./elements.js";
 
 const TYPING_MS = 350;
+const PRESENT_NAMED = 8;
 
 const part = (name) => document.getElementById(`browse-${name}`);
 const page = document.getElementById("browse");
@@ -36,11 +38,13 @@ function showDevice(opened) {
   showMaps(view, device, (map) => showNextSteps(`The draft now uses the map ${map.name} for ${device}.`));
   showDefaults().catch((error) => showNotice(part("defaults"), `The device's defaults are unknown: ${error.message}`));
   page.querySelector("[data-source=map]").hidden = !view.maps.length;
+  part("edit-link").hidden = Boolean(view.id);
   part("share-login").hidden = !view.can_share_login;
   page.querySelector(".tabs").hidden = !view.maps.length;
   part("settings").hidden = false;
   part("scroll").hidden = settings.hidden = part("help").hidden = !view.id;
-  showNotice(part("notice"), view.id ? "" : `No live values: ${view.unavailable}`);
+  part("notice").hidden = Boolean(view.id);
+  part("notice").replaceChildren(...(view.id ? [] : adviceNodes(`No live values: ${view.unavailable}`)));
   const job = new URLSearchParams(location.search).get("found");
   if (job) pickImported(job);
   if (JSON.stringify([previous?.parameters, previous?.can_filter]) !== JSON.stringify([view.parameters, view.can_filter])) showSettings();
@@ -48,10 +52,19 @@ function showDevice(opened) {
   useSource(source);
 }
 
+/** Returns the sentence about the imported tags that the device already has, if any. */
+function presentText(tags) {
+  const names = tags.map((tag) => tag.configured).filter(Boolean);
+  const more = names.length > PRESENT_NAMED ? ` and ${(names.length - PRESENT_NAMED).toLocaleString("en")} more` : "";
+  return names.length ? `Not picked, because the device already has ${names.length === 1 ? "it" : "them"}: ${names.slice(0, PRESENT_NAMED).join(", ")}${more}.` : "";
+}
+
 async function pickImported(job) {
   history.replaceState(null, "", location.pathname);
   try {
-    picks.add(await importedTags(job));
+    const tags = await importedTags(job, device);
+    picks.add(tags.filter((tag) => !tag.configured));
+    showNotice(part("present"), presentText(tags));
     part("picks").scrollIntoView({ block: "nearest" });
   } catch (error) {
     showNotice(part("picks-failure"), error.message);
@@ -136,6 +149,10 @@ for (const tab of page.querySelectorAll("[data-source]")) tab.addEventListener("
 picks.addEventListener("added", ({ detail: count }) => showNextSteps(`${count} ${count === 1 ? "tag was" : "tags were"} added to the draft.`));
 part("import").addEventListener("click", async () => (await import("./import-dialog.js")).openImport(device, pickImported));
 part("add-tag").addEventListener("click", async () => (await import("./entry-form.js")).openForm({ kind: "tag", path: ["devices", device, "tags"] }));
+part("edit-link").addEventListener("click", async () => {
+  const { value } = await (await import("./entry-schema.js")).readEntry(["devices", device]);
+  (await import("./entry-form.js")).openForm({ path: value?.link ? ["links", value.link] : ["devices", device] });
+});
 part("share-login").addEventListener("click", () => {
   session.sharesLogin = true;
   load();

@@ -1,4 +1,8 @@
-// Buttons with data-form='{"path": […]}' or '{"kind": "…"}' open an entry's form. The first click loads the form's modules.
+// Buttons with data-form='{"path": […]}' or '{"kind": "…"}' open an entry's form: see `openAndAnnounce`. The first click loads the form's modules.
+
+import { noteRename } from "./renamed.js";
+
+document.body.addEventListener("entry-saved", ({ detail: { path, savedPath } }) => path && noteRename(path, savedPath));
 
 document.addEventListener("click", async ({ target }) => {
   const opener = target.closest("[data-form]");

@@ -1,7 +1,7 @@
 // Words the gateway's validation errors for a form: with labels instead of keys, and without YAML or file positions.
 
 const POSITION = /^[^:]*\.(?:ya?ml|jsonc?|toml)(?::\d+)*: /;
-const OTHER_POSITION = / \((?:at |in )?\S+\.ya?ml:\d+(?::\d+)?\)| (?:at|in) \S+\.ya?ml:\d+(?::\d+)?/g;
+const OTHER_POSITION = / \((?:at |in |first: )?\S+\.ya?ml:\d+(?::\d+)?\)| (?:at|in) \S+\.ya?ml:\d+(?::\d+)?/g;
 const LONG_FORM = /(?:[,;:]? (?:or|such as) |[,:] )\{[^{}]*: [^{}]*\}/g;
 const DECIMAL_COMMA = /^'([-+]?\d+),(\d+)'$/;
 const KEY = /\bno '(\w+)'|'[^']*'|`(\w+)`|(?<![\w/.:{-])([a-z][a-z\d_]*)(?![\w/}-])(: )?/g;
@@ -32,13 +32,18 @@ export function faultText({ found, expected = "", text, path = [] }, labels = {}
   return sentence(`found ${plain(found)}, expected ${plain(expected.replace(LONG_FORM, ""))}`) + advice;
 }
 
-/** Returns the message for a fault in an entry that the form does not show, starting with the name of that entry. */
-export function faultElsewhere(fault, collections) {
-  const { path = [] } = fault;
+/** Returns the words for the entry that contains a path, such as "the link plc". */
+export function entryName(path, collections) {
   const collection = collections.find((candidate) => candidate.path.every((part, index) => part === path[index]));
   const name = path[collection?.path.length];
-  let entry = path[0];
-  if (path[2] === "tags" && path.length > 3) entry = `the tag ${path[1]}/${path[3]}`;
-  else if (collection) entry = collection.layout === "single" || name === undefined ? collection.title.toLowerCase() : collection.layout === "list" ? `${collection.noun} ${name + 1}` : `the ${collection.noun} ${name}`;
+  if (path[2] === "tags" && path.length > 3) return `the tag ${path[1]}/${path[3]}`;
+  if (!collection) return path[0];
+  if (collection.layout === "single" || name === undefined) return collection.title.toLowerCase();
+  return collection.layout !== "list" ? `the ${collection.noun} ${name}` : Number.isInteger(name) ? `${collection.noun} ${name + 1}` : `a ${collection.noun}`;
+}
+
+/** Returns the message for a fault in an entry that the form does not show, starting with the name of that entry. */
+export function faultElsewhere(fault, collections) {
+  const entry = entryName(fault.path ?? [], collections);
   return (entry ? `In ${entry}: ` : "") + faultText(fault);
 }

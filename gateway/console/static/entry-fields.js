@@ -5,6 +5,7 @@ import { button } from "./dialogs.js";
 import { element, helpLink, richText } from "./elements.js";
 import { groupControl } from "./entry-group.js";
 import { choiceInput, commaInput, freeInput, isMapping, isScalar, isUnset, menuInput, newId, pairInput, secretInput, splitList, stateInput, textInput, tickInput, valueText } from "./entry-inputs.js";
+import { uploadTools } from "./entry-upload.js";
 
 const hasScalars = (shape) => Boolean(shape.types || shape.choices);
 const isOnlyScalar = (shape) => hasScalars(shape) && !shape.items && !shape.values && !shape.variants && !shape.is_free;
@@ -157,6 +158,8 @@ export function fieldFor(field, value, options) {
   const onlyChoice = field.is_action && field.shape.choices?.length === 1 ? field.shape.choices[0] : value;
   const control = controlFor(field.shape, value ?? onlyChoice, { ...options, id, label: field.label, fallback, placeholder, refers: field.refers, choiceLabels: field.choice_labels, columns: field.columns, isRequired: field.is_required, isAction: field.is_action });
   const result = framed(control, { ...field, id, isRow: options.isRow });
+  const input = field.shape.is_file && result.node.querySelector(`input#${id}`);
+  if (input) control.node.after(uploadTools(input, { label: field.label, isList: Boolean(field.shape.items), context: options.context }));
   if (field.shape.inline_secret) addPlainTextNote(result.node, id, field.shape.inline_secret);
   return result;
 }

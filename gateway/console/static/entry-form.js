@@ -7,7 +7,7 @@ import { element, helpLink, richText } from "./elements.js";
 import { faultElsewhere, faultText, sentence } from "./entry-faults.js";
 import { planEdit, planNew } from "./entry-plans.js";
 import { removeEntry } from "./entry-removal.js";
-import { loadForms } from "./entry-schema.js";
+import { componentPath, loadForms } from "./entry-schema.js";
 import { connectionTest } from "./entry-test.js";
 import { toJson } from "./json.js";
 import { scanAdvice, selectScan } from "./scan-advice.js";
@@ -27,7 +27,7 @@ class EntryForm {
   constructor(dialog, { forms, secrets }, plan) {
     Object.assign(this, { dialog, forms, secrets, plan, isEdited: false, isBusy: false, savedPath: null });
     this.failures = element("div", { role: "alert", className: "failures" });
-    this.test = plan.hasTest ? connectionTest((...args) => this.attempt(...args), (keys) => this.askAgain(keys), plan.extendTest) : null;
+    this.test = plan.hasTest ? connectionTest((...args) => this.attempt(...args), (keys) => this.askAgain(keys), () => Object.assign({}, ...plan.parts().map((part) => part.labels)), plan.extendTest) : null;
     const advice = plan.scannedDevices && scanAdvice(() => this.adviceRequest(), (scan) => selectScan(this.node, scan));
     const save = element("button", { className: "main", disabled: Boolean(plan.readOnly) }, plan.saveLabel ?? "Save to draft");
     const remove = plan.removal && !plan.readOnly ? button("Remove …", () => this.remove(remove), "quiet danger") : null;
@@ -89,7 +89,7 @@ class EntryForm {
   }
 
   async whileBusy(control, work) {
-    if (this.isBusy) return;
+    if (this.isBusy || this.node.querySelector("input[aria-busy]")) return; // or a file is being uploaded
     this.isBusy = true;
     control.setAttribute("aria-busy", "true");
     this.clearErrors();
@@ -152,9 +152,11 @@ export async function openForm(request, plan = request.kind ? planNew : planEdit
   let form = null;
   try {
     const shared = { forms: await loadForms(), secrets: new Map() };
+    if (request.component) request.path = await componentPath(shared.forms, request);
     form = new EntryForm(dialog, shared, await plan(shared, request));
     dialog.fill(request.title ?? form.plan.title, form.node);
     dialog.querySelector(":is(input, select):enabled")?.focus();
+    if (request.isTested) form.test?.button.click();
   } catch (error) {
     dialog.fill("Cannot open the form", notice("bad", error.message, error.place ?? {}), element("div", { className: "dialog-actions" }, button("Close", () => dialog.close())));
   }
@@ -162,11 +164,15 @@ export async function openForm(request, plan = request.kind ? planNew : planEdit
   return form?.savedPath ?? null;
 }
 
-/** Opens a form, and announces a saved entry with the event `entry-saved` on the body. */
+/**
+ * Opens a form, and announces a saved entry with the event `entry-saved` on the body.
+ * Instead of a path, the request may have the `component` and `name` of a running part. With `isTested`, Test starts at once.
+ */
 export async function openAndAnnounce(request) {
   const choice = request.kind === "device" && !request.preset ? await (await import("./device-catalogue.js")).chooseDeviceType() : request;
-  const path = choice && await openForm({ ...request, preset: choice.preset }, choice.plan);
-  if (path) document.body.dispatchEvent(new CustomEvent("entry-saved", { detail: { ...request, savedPath: path } }));
+  const opened = { ...request, preset: choice?.preset }; // it receives the path of a component
+  const path = choice && await openForm(opened, choice.plan);
+  if (path) document.body.dispatchEvent(new CustomEvent("entry-saved", { detail: { ...opened, savedPath: path } }));
 }
 
 /** Opens the form that the URL asks for with ?add=KIND. A reload does not open it again. */

@@ -196,10 +196,11 @@ export function secretInput(value, { id, name, label, context }) {
   file.addEventListener("change", async () => {
     const [chosen] = file.files;
     if (!chosen) return;
-    const isTooLarge = chosen.size > SECRET_BYTES_MAX;
-    if (!isTooLarge) [loaded, input.value] = [await chosen.text(), ""];
+    const text = chosen.size > SECRET_BYTES_MAX ? null : await chosen.text();
+    const problem = text === null ? "is too large for a secret" : text.includes("\ufffd") && "is not text: convert it to PEM";
+    if (!problem) [loaded, input.value] = [text, ""];
     update();
-    if (isTooLarge) state.textContent = `${chosen.name} is too large for a secret.`;
+    if (problem) state.textContent = `${chosen.name} ${problem}.`;
   });
   reference.addEventListener("input", () => {
     [stored, loaded, input.value] = [reference.value.trim() || undefined, "", ""];

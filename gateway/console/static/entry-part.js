@@ -27,7 +27,7 @@ export class Part {
   constructor(form, { entry = null, parent, layout, shape = null, choices = [], chooser = null, prefix = "", preset = {}, hasName = false, name, fixed = () => ({}), inherited, override = false, tag = null, folds = null }) {
     Object.assign(this, { form, entry, parent, layout, shape, choices, chooser, prefix, fixed, inherited, override, folds });
     form.names ??= {};
-    this.context = { tag, isBulk: choices[0]?.group === "bulk", groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => (form.names[[kinds, this.choice?.driver]] ??= namesOf(form.forms, kinds, this.choice?.driver)), owner: () => this.path().filter((part) => part !== "").join("-") };
+    this.context = { tag, isBulk: choices[0]?.group === "bulk", groups: form.forms.groups, secrets: form.secrets, namesOf: (kinds) => (form.names[[kinds, this.choice?.driver]] ??= namesOf(form.forms, kinds, this.choice?.driver)), path: () => this.path(), owner: () => this.path().filter((part) => part !== "").join("-") };
     const { name: presetName, ...values } = preset;
     this.nameField = hasName ? fieldFor(NAME, entry ? String(entry.path.at(-1)) : presetName, { name: `${prefix}name`, context: this.context }) : null;
     this.name = name ?? (() => this.nameField?.read() ?? "");

@@ -3,7 +3,8 @@
 import { ask } from "./dialogs.js";
 import { edit } from "./draft.js";
 import { element } from "./elements.js";
-import { readChildren, readEntry } from "./entry-schema.js";
+import { entryName, faultElsewhere } from "./entry-faults.js";
+import { isTagPath, readAllChildren, readChildren, readEntry } from "./entry-schema.js";
 
 const removal = (path, { version }) => ({ op: "remove", path, version });
 
@@ -32,9 +33,34 @@ async function ownTemplate(collection, { value }) {
   return isOwn ? [`Also remove its template ${value.use}`, [removal(template.path, template)]] : [];
 }
 
+/** Returns [label, operations] for the addresses at which servers offer a tag, or the tags of a device. */
+async function servedTags(collection, { path }) {
+  const isTag = path[0] === "devices" && isTagPath(path) && path.length === 4;
+  if (!isTag && collection?.kind !== "device") return [];
+  const isOwn = ({ key }) => (isTag ? key === `${path[1]}/${path[3]}` : String(key).startsWith(`${path[1]}/`));
+  const [operations, servers] = [[], new Set()];
+  for (const rule of (await readAllChildren(["expose"])).reverse()) { // the last first, so that the indexes hold
+    const points = ["expose", rule.key, "points"];
+    const own = (await readAllChildren(points, `${path[1]}/`)).filter(isOwn);
+    if (!own.length) continue;
+    servers.add(rule.value.link);
+    if (own.length === (await readEntry(points)).total) operations.push(removal(["expose", rule.key], rule));
+    else operations.push(...own.map((point) => removal([...points, point.key], point)));
+  }
+  return operations.length ? [`Also stop serving ${isTag ? "it" : "its tags"} on ${[...servers].sort().join(", ")}`, operations] : [];
+}
+
+/** Returns the text of a rejected removal, which names entries instead of keys and lines. */
+function failureText({ faults: [fault] = [], message }, { collections }) {
+  if (!fault) return message;
+  if (fault.found) return faultElsewhere(fault, collections);
+  const text = fault.text.replace(`${fault.file}:${fault.line}: `, "");
+  return `Not removed: ${text.replace(/(?<=is still used by )\S+(?=:)/, (keys) => entryName(keys.split("."), collections))}.`;
+}
+
 /** Asks, and removes the entry. Resolves to whether it was removed. */
 export async function removeEntry(forms, { entry, noun, collection, override }) {
-  const offers = (await Promise.all([dependents(forms, collection, entry), ownTemplate(collection, entry)]))
+  const offers = (await Promise.all([dependents(forms, collection, entry), ownTemplate(collection, entry), servedTags(collection, entry)]))
     .filter(([label]) => label)
     .map(([label, operations]) => ({ label, operations, box: element("input", { type: "checkbox", name: "dependents", checked: true }) }));
   const text = [
@@ -42,6 +68,7 @@ export async function removeEntry(forms, { entry, noun, collection, override }) 
     "Nothing changes on the gateway until you apply the draft.",
     ...offers.map(({ box, label }) => element("label", { className: "check dependents" }, box, label)),
   ];
-  const act = () => edit([{ ...removal(entry.path, entry), override }, ...offers.flatMap(({ box, operations }) => (box.checked ? operations : []))]);
+  const act = () => edit([{ ...removal(entry.path, entry), override }, ...offers.flatMap(({ box, operations }) => (box.checked ? operations : []))])
+    .catch((error) => { throw new Error(failureText(error, forms)); });
   return ask({ title: `Remove ${noun}?`, text, label: "Remove", act });
 }

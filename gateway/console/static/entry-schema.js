@@ -17,9 +17,20 @@ export function loadForms() {
 }
 
 /** Returns the value at a path of the draft, with `limit` of its children. */
-export const readEntry = (path, { limit = 0, q = "" } = {}) => api("GET", `config/entries?${new URLSearchParams({ path: JSON.stringify(path), limit, q })}`, undefined, { parse: parseJson });
+export const readEntry = (path, { limit = 0, q = "", offset = 0 } = {}) => api("GET", `config/entries?${new URLSearchParams({ path: JSON.stringify(path), limit, q, offset })}`, undefined, { parse: parseJson });
 
 export const readChildren = async (path, q = "") => (await readEntry(path, { limit: NAMES_MAX, q })).entries;
+
+/** Like `readChildren`, without a limit. */
+export async function readAllChildren(path, q = "") {
+  const entries = [];
+  for (;;) {
+    const page = await readEntry(path, { limit: NAMES_MAX, q, offset: entries.length });
+    entries.push(...page.entries);
+    if (page.entries.length < NAMES_MAX) return entries;
+  }
+}
+
 export const startsWith = (path, start) => start.every((part, index) => String(part) === String(path[index]));
 const hasTags = (path) => ["devices", "templates"].includes(path[0]);
 export const isTagPath = (path) => path.length >= 4 && hasTags(path) && path[2] === "tags";
@@ -87,4 +98,12 @@ export async function namesOf(forms, kinds, driver) {
 export function collectionAt(forms, path, variant) {
   return forms.collections.find(({ kind, path: start, layout }) => (
     startsWith(path, start) && path.length === start.length + (layout === "single" ? 0 : 1) && (variant?.kind ?? kind) === kind));
+}
+
+/** Returns the path of the entry of a running component. A device with its own address has a link of the same name. */
+export async function componentPath(forms, { component, name }) {
+  const collection = forms.collections.find(({ kind }) => kind === component);
+  if (!collection) throw new Error(`there is no form for a ${component}`);
+  const path = [...collection.path, name];
+  return component === "link" && !(await readEntry(path)).exists && (await readEntry(["devices", name])).exists ? ["devices", name] : path;
 }

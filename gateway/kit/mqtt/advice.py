@@ -20,9 +20,7 @@ _ADVICE: Final[dict[int, str]] = {
     ReasonCode.CLIENT_IDENTIFIER_NOT_VALID: "the broker does not accept '{client_id}': set client_id to an "
     "identifier that "
     "it knows",
-    ReasonCode.BAD_USER_NAME_OR_PASSWORD: "check username and the contents of password_file; the "
-    "password may "
-    "have expired",
+    ReasonCode.BAD_USER_NAME_OR_PASSWORD: "check username and password_file; the password may have expired",
     ReasonCode.NOT_AUTHORIZED: "check the broker's access rules for '{client_id}', and username, "
     "password_file "
     "and cert",
@@ -51,7 +49,7 @@ _ADVICE: Final[dict[int, str]] = {
     "provider",
     ReasonCode.ADMINISTRATIVE_ACTION: "an administrator closed the connection at the broker",
     ReasonCode.RETAIN_NOT_SUPPORTED: "the broker does not support retained messages: set status: false",
-    ReasonCode.QOS_NOT_SUPPORTED: "the broker does not support QoS 1: set qos: 0 and status: false",
+    ReasonCode.QOS_NOT_SUPPORTED: "the broker does not support QoS 1: set `qos: 0` and `status: false`",
     ReasonCode.CONNECTION_RATE_EXCEEDED: f"too many connections in a short time: {_RETRYING} with "
     "increasing delays",
     ReasonCode.MAXIMUM_CONNECT_TIME: "the credentials have expired: reconnecting",

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.host.logs import extra_fields
+from gateway.aio.host.logs import extra_fields, redact_urls
 from gateway.aio.host.software_version import software_version
 from gateway.aio.tasks.crashes import TaskProblem
 from gateway.config.site import Site
@@ -52,15 +52,25 @@ class _Notices(logging.Handler):
         self.last: deque[api.Notice] = deque(maxlen=NOTICES_MAX)
 
     def emit(self, record: logging.LogRecord) -> None:
-        facts = " ".join(f"{key}={value}" for key, value in extra_fields(record).items())
-        text = f"{record.getMessage()}  {facts}" if facts else record.getMessage()
+        message = redact_urls(record.getMessage())
+        fields = {key: redact_urls(str(value)) for key, value in extra_fields(record).items()}
+        facts = " ".join(f"{key}={value}" for key, value in fields.items())
+        text = f"{message}  {facts}" if facts else message
         self.last.append(
             api.Notice(
                 time=rfc3339(int(record.created * 1e9)),
                 level="warning" if record.levelno < logging.ERROR else "error",
                 text=text[:NOTICE_CHARACTERS_MAX],
+                message=_shortened(message),
+                fields={key: _shortened(value) for key, value in fields.items()},
             )
         )
+
+
+def _shortened(text: str) -> str:
+    return (
+        text if len(text) <= NOTICE_CHARACTERS_MAX else f"{text[:NOTICE_CHARACTERS_MAX].rsplit(' ', 1)[0]} …"
+    )
 
 
 class Status:

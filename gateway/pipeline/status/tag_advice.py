@@ -99,7 +99,7 @@ TEXTS: Final[dict[QualityCause, tuple[str, ...]]] = {
         "The gateway cannot reach the device, or the device rejects it.",
         "Check that the device is switched on, and check its cable and any firewall.",
         "Compare the link's address, port and credentials with the device.",
-        "Use Test in the device's form to see which step fails.",
+        "Use Test to see which step fails.",
     ),
     QualityCause.NO_RESPONSE: (
         "The link is open, but the device gives no usable response.",

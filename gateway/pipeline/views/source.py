@@ -264,12 +264,14 @@ class CommandCounts(msgspec.Struct, frozen=True, kw_only=True):
     failures: tuple[FailedCommand, ...] = ()  # of the last 24 hours, newest first
 
 
-class Notice(msgspec.Struct, frozen=True, kw_only=True):
+class Notice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A timestamped message for the operator."""
 
     time: str
     level: Literal["info", "warning", "error"]
-    text: str
+    text: str  # the message and its fields in one line, which is cut if it is long
+    message: str = ""
+    fields: dict[str, str] = {}
 
 
 class MemberView(msgspec.Struct, frozen=True, kw_only=True):

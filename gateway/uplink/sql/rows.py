@@ -75,7 +75,7 @@ class RowCodec:
             if row.values.get(tag) is not None and current.get(tag, "") not in {"", unit}:
                 return (
                     f"{tag} was recorded in {unit}, but its column holds {current[tag]}: restore the unit,"
-                    " or run `gateway uplinks resend --to` another table or `gateway uplinks discard`"
+                    " or run `gateway uplinks resend --to TABLE` or `gateway uplinks discard`"
                 )
         return ""
 

@@ -37,6 +37,7 @@ TASKS = {
     "bill tenants for electricity": "tutorials/meters|#bill-a",
     "high availability": "gateways/redundancy.html$|redundant-pair",
     "oauth client credentials": "storage.html#oauth-client-credentials",
+    "change time zone": "commissioning.html#change-the-time-zone",
     "add a user": "console.html#users",
     "store a file on the cluster": "cluster.html#(files|keep-files)",
 }
@@ -75,6 +76,12 @@ def test_answer_is_among_the_first_three_results(results, phrase, answer):
 
 def test_first_result_for_a_task_is_a_guide(results):
     assert [phrase for phrase in TASKS if results[phrase][0]["chapter"] in {"Reference", "Develop"}] == []
+
+
+def test_the_gateways_time_zone_comes_before_that_of_documents(results):
+    assert not any("hospitals/" in result["url"] for result in results["change time zone"][:2]), results[
+        "change time zone"
+    ]
 
 
 def test_chapter_outweighs_more_mentions_of_a_word(chromium):
