@@ -18,6 +18,7 @@ from drivers.fhir.patient_types import CHART_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.chart_access import ChartAccess
 from drivers.fhir.rest.client import FhirClient
+from drivers.fhir.rest.index_lag import IndexLag
 from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.remote_state import RemoteState
 from drivers.fhir.rest.resources import (
@@ -32,12 +33,7 @@ from drivers.fhir.rest.resources import (
 )
 from drivers.fhir.rest.responses import rejection_reason
 from drivers.fhir.rest.search_batches import BatchSupport, Searches
-from drivers.fhir.rest.transaction_updates import (
-    ConflictTimer,
-    has_ambiguous_condition,
-    remove_labels,
-    require_indexed_originals,
-)
+from drivers.fhir.rest.transaction_updates import ConflictTimer, has_ambiguous_condition, remove_labels
 from drivers.fhir.results.identity import objects
 from drivers.fhir.studies import (
     OTHER_PATIENT,
@@ -115,16 +111,18 @@ class ResourceDelivery:
         conflicts: ConflictTimer | None = None,
         charts: ChartAccess | None = None,
         batches: BatchSupport | None = None,
+        index: IndexLag | None = None,
     ) -> None:
         """Create a delivery. With `replaces`, a resource replaces the one with the same id or identifier.
 
         With `overwrites`, it also replaces changes by other clients. `thread` parses large and XML resources.
-        All connections share `recent`, `conflicts`, `charts` and `batches`.
+        All connections share `recent`, `conflicts`, `charts`, `batches` and `index`.
         """
         self._recent: Final = recent or RecentWrites()
         self._conflicts: Final = conflicts or ConflictTimer(clock)
         self._charts: Final = charts or ChartAccess()
         self._batches: Final = batches or BatchSupport()
+        self._index: Final = index or IndexLag(clock, thread)
         self._thread: Final = thread
         self._client: Final = client
         self._replaces: Final = replaces
@@ -259,6 +257,7 @@ class ResourceDelivery:
 
     async def _send_updates(self, item: Item) -> str | None:
         """Send a transaction with update instructions, and those that move the rest of a merged record."""
+        await self._index.require_earlier_writes(RemoteState(self._client, self._clock))
         for number in range(MERGE_TRANSACTIONS_MAX):
             rejection, continuation = await self._send_permitted(item)
             if rejection and number:
@@ -302,7 +301,7 @@ class ResourceDelivery:
             except UpdateRejectedError as error:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
-            await require_indexed_originals(completed, self._recent, self._client, self._clock)
+            await self._index.require_originals(completed, RemoteState(self._client, self._clock))
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 if LOCATION in optional:  # it may have a ward twice
@@ -409,8 +408,8 @@ class ResourceDelivery:
         if statuses is not None:
             statuses += [response.status] if rejection else [status for status, _ in entry_results]
             if rejection is None:
-                self._recent.record_transaction(entries, response.body)
-                self._recent.record_first_created(entries, statuses)
+                paths = self._recent.record_transaction(entries, response.body)
+                await self._index.record(entries, statuses, paths)
         if rejection is not None:
             return rejection
         rejected = [

@@ -15,6 +15,7 @@ from drivers.fhir.rest.chart_access import ChartAccess
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.delivery import INLINE_PARSE_BYTES_MAX, ResourceDelivery
 from drivers.fhir.rest.identity import has_identity, open_identity
+from drivers.fhir.rest.index_lag import IndexLag
 from drivers.fhir.rest.order_keys import LinkedNumbers, targets_of
 from drivers.fhir.rest.outgoing_validation import OutgoingValidator
 from drivers.fhir.rest.recent_writes import RecentWrites
@@ -76,8 +77,8 @@ class FhirDestination:
         ]
         self._free: Final[asyncio.LifoQueue[ResourceDelivery]] = asyncio.LifoQueue()
         self._charts: Final = ChartAccess()
-        self._recent: Final = RecentWrites()
-        conflicts, batches = ConflictTimer(self._clock), BatchSupport()
+        self._index: Final = IndexLag(self._clock, self._thread)
+        recent, conflicts, batches = RecentWrites(), ConflictTimer(self._clock), BatchSupport()
         for client in self._clients:
             self._free.put_nowait(
                 ResourceDelivery(
@@ -86,10 +87,11 @@ class FhirDestination:
                     overwrites=model.conflict == "overwrite",
                     clock=self._clock,
                     thread=self._thread,
-                    recent=self._recent,
+                    recent=recent,
                     conflicts=conflicts,
                     charts=self._charts,
                     batches=batches,
+                    index=self._index,
                 )
             )
         self._studies: Final = StudyBatcher(self._deliver, self._thread.run)
@@ -100,8 +102,7 @@ class FhirDestination:
         See `KeepsFiles.set_state_dir`.
         """
         self._refusals = RejectionFiles(state)
-        if has_identity(state):
-            self._recent.restarted_s = self._clock.monotonic_ns() / 1e9
+        self._index.resume(state, str(self._clients[0].base), is_restart=has_identity(state))
         self._gateway_id = open_identity(state)
 
     def rejections(self, document: str) -> Sequence[str]:

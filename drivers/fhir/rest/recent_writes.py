@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -30,11 +29,9 @@ class RecentWrites:
     def __init__(self) -> None:
         self._writes: Final[dict[str, Write]] = {}
         self._paths: Final[dict[int, list[str]]] = {}
-        self.restarted_s = -math.inf  # the monotonic time at which earlier writes were forgotten
-        self.first_created: tuple[str, str] | None = None  # its type, and the condition that finds it
 
-    def record_transaction(self, entries: Sequence[Mapping[str, Any]], response: bytes) -> None:
-        """Remember the resources that a successful transaction has written or matched."""
+    def record_transaction(self, entries: Sequence[Mapping[str, Any]], response: bytes) -> dict[str, str]:
+        """Remember what a successful transaction has written or matched, and return the paths by fullUrl."""
         locations = _locations(response)
         if len(locations) != len(entries):
             locations = [""] * len(entries)
@@ -56,12 +53,7 @@ class RecentWrites:
                 limit = max(len(keys), len(known.keys), _KEYS_MERGED)
                 keys = tuple(dict.fromkeys(keys + known.keys))[:limit]
             self._add(path, Write(version, subject, keys))
-
-    def record_first_created(self, entries: Sequence[Mapping[str, Any]], statuses: Sequence[int]) -> None:
-        """Set `first_created` from a successful transaction, unless it is known."""
-        for entry, status in zip(entries, () if self.first_created else statuses, strict=False):
-            if status == 201 and (condition := _child(entry.get("request"), "ifNoneExist")):
-                self.first_created = str(entry["request"].get("url")), str(condition)
+        return paths
 
     def record_read(self, path: str, resource: Resource, version: str) -> None:
         """Replace what is known about a resource by what the server has returned for its id."""

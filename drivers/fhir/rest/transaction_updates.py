@@ -10,12 +10,8 @@ from typing import Any, Final
 
 from drivers.fhir.definitions.resource import Resource, write_json
 from drivers.fhir.rest.client import FhirClient
-from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.remote_state import RemoteState
 from drivers.fhir.rest.responses import RETRY_STATUSES, rejection_reason
-from drivers.fhir.results.groups import OBSERVATION, REPORT
-from drivers.fhir.results.lateness import lacks_original
-from drivers.fhir.updates.completion import Completed
 from drivers.fhir.updates.metadata import security_labels
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -42,26 +38,6 @@ class ConflictTimer:
         if now_ns - since_ns < CONFLICT_S_MAX * 1e9:
             raise LinkError(f"{reason}: retrying, because the server's searches may lag behind its writes")
         self._since_ns.pop(document, None)
-
-
-async def require_indexed_originals(
-    completed: Completed, recent: RecentWrites, client: FhirClient, clock: Clock
-) -> None:
-    """Raise `LinkError` if a correction has found no original, which may be a write before the restart.
-
-    An index that has a resource from after the restart has the earlier ones too.
-    """
-    created = (completed.bundle["entry"][number]["resource"] for number in completed.created)
-    results = (resource for resource in created if resource["resourceType"] in {OBSERVATION, REPORT})
-    if clock.monotonic_ns() / 1e9 - recent.restarted_s >= CONFLICT_S_MAX or not any(
-        map(lacks_original, results)
-    ):
-        return
-    if not (recent.first_created and await RemoteState(client, clock).matching(*recent.first_created)):
-        raise LinkError(
-            "found no original for a correction or cancellation: retrying, because the server's searches "
-            "may lag behind its writes from before the restart"
-        )
 
 
 async def has_ambiguous_condition(entries: Sequence[Mapping[str, Any]], server: RemoteState) -> bool:

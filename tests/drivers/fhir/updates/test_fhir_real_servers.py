@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import uuid
 from typing import Any
@@ -10,13 +11,14 @@ from unittest.mock import Mock
 import pytest
 
 from drivers.fhir.definitions.resource import Resource, read_json
-from drivers.fhir.rest import transaction_updates
+from drivers.fhir.rest import index_lag
 from drivers.fhir.rest.recent_writes import RESOURCES_MAX, RecentWrites
 from drivers.fhir.rest.transaction_updates import CONFLICT_S_MAX, ConflictTimer
 from drivers.fhir.server.http_session import Request, Response
 from gateway.core.errors import LinkError
+from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
 from tests.drivers.fhir.updates.timed_results import at, oru
-from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, segment
+from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, listening, segment
 from tests.drivers.fhir.validation.map_rig import errors_in
 
 
@@ -66,9 +68,10 @@ def test_own_writes_are_found_before_they_are_indexed() -> None:
     assert (live, len(server.writes)) == (["new"], 4)
 
 
-def test_after_a_restart_a_correction_waits_until_its_original_is_indexed(tmp_path, monkeypatch) -> None:
+def test_after_a_takeover_a_correction_waits_until_its_original_is_indexed(tmp_path, monkeypatch) -> None:
     server = SlowIndex()
     assert server.send(oru(8, "F", "old"), state=tmp_path) == [None]
+    forget_writes(tmp_path)
     with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
         server.send(oru(7, "C", "new"), state=tmp_path)
     server.index.kept.update(server.kept)
@@ -79,10 +82,65 @@ def test_after_a_restart_a_correction_waits_until_its_original_is_indexed(tmp_pa
         None,
         None,
     ]  # the first shows that the index is current
+    monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
+    forget_writes(tmp_path)
     with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
         SlowIndex().send(*messages, state=tmp_path)
-    monkeypatch.setattr(transaction_updates, "CONFLICT_S_MAX", 0)
     assert Server().send(oru(7, "C", "without an original"), state=tmp_path) == [None]
+
+
+def forget_writes(state) -> None:
+    """Leave the state that a standby has, which has not sent the last messages."""
+    for path in state.glob("fhir/created-*"):
+        path.unlink()
+
+
+@pytest.mark.parametrize(("first", "second"), ["FC", "PF"])
+def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkeypatch, first, second) -> None:
+    monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
+    server = SlowIndex()
+
+    async def restarts() -> None:
+        async def run(transaction) -> str | None:
+            async with destination(port, timeout="60s") as client:
+                client.set_state_dir(tmp_path)
+                return await client.send(outgoing(transaction, 1))
+
+        async with listening(server) as port:
+            assert await run(oru(8, first, "old")) is None
+            with pytest.raises(LinkError, match="do not yet find"):
+                await run(oru(7, second, "new"))
+            server.index.kept.update(server.kept)
+            assert await run(oru(7, second, "new")) is None
+            assert [result["valueString"] for result in server.resources_of_type("Observation")] == ["new"]
+            server.index.kept.update(server.kept)
+            assert await run(adt("A08")) is None  # although the time and the identifiers have changed
+            server.kept.clear()
+            server.index.kept.clear()
+            assert await run(adt("A08")) is None
+
+    asyncio.run(restarts())
+
+
+def test_an_unusable_file_for_the_last_write_is_logged_and_stops_no_message(tmp_path, caplog) -> None:
+    async def run(port, *transactions) -> list[str | None]:
+        async with destination(port, timeout="60s") as client:
+            client.set_state_dir(tmp_path)
+            return [await client.send(outgoing(transaction, 1)) for transaction in transactions]
+
+    async def restart() -> None:
+        async with listening(Server()) as port:
+            await run(port, adt("A01"))
+            (path,) = tmp_path.glob("fhir/created-*")
+            path.unlink()
+            path.mkdir()
+            assert await run(port, oru(7, "F", "1"), oru(8, "F", "2")) == [None, None]
+
+    asyncio.run(restart())
+    assert [text for text in caplog.messages if "last FHIR write" in text] == [
+        "cannot read the last FHIR write",
+        "cannot store the last FHIR write",
+    ]
 
 
 def test_a_correction_finds_an_original_whose_response_was_lost() -> None:

@@ -65,7 +65,7 @@ class Server(SimulatedServer):
 
     def send(self, *bundles: object, state: Path | None = None) -> list[str | None]:
         async def work() -> list[str | None]:
-            async with _listening(self) as port, destination(port, timeout="60s") as client:
+            async with listening(self) as port, destination(port, timeout="60s") as client:
                 if state is not None:
                     client.set_state_dir(state)
                 return [await client.send(outgoing(item, number)) for number, item in enumerate(bundles)]
@@ -74,7 +74,7 @@ class Server(SimulatedServer):
 
 
 @asynccontextmanager
-async def _listening(server: Server) -> AsyncIterator[int]:
+async def listening(server: Server) -> AsyncIterator[int]:
     tasks = asyncio.TaskGroup()
     listener = Listener(
         "fhir",
