@@ -15,6 +15,7 @@ from drivers.fhir.patient_types import CHART_TYPES, PATIENT_TYPES
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.resources import version_of
 from drivers.fhir.results.identity import objects
+from drivers.fhir.results.merged_readings import join_repeated_readings
 from drivers.fhir.results.merged_records import join_merged_records
 from drivers.fhir.results.order_changes import follow_orders
 from drivers.fhir.results.organisms import link_organisms
@@ -26,7 +27,7 @@ from drivers.fhir.updates.chart_doubts import mark_doubtful_entries
 from drivers.fhir.updates.chart_lookup import LenientState
 from drivers.fhir.updates.chart_matching import identify_chart_entries
 from drivers.fhir.updates.chart_merges import merge_charts
-from drivers.fhir.updates.copies import join_copies
+from drivers.fhir.updates.copies import join_copies, join_entries_of_visits
 from drivers.fhir.updates.diagnoses import reconcile_diagnoses
 from drivers.fhir.updates.doubts import with_lasting_doubt
 from drivers.fhir.updates.empty_lists import later_empty_lists, record_empty_lists
@@ -77,6 +78,7 @@ RULES: Final[Sequence[Callable[[PendingState], Awaitable[None]]]] = (
     reconcile_diagnoses,
     end_mentions,
     mark_doubtful_entries,
+    join_entries_of_visits,
 )
 """The rules that run after entries are merged, because they depend on the result."""
 
@@ -187,7 +189,10 @@ async def complete(
     move = await move_records(pending, records, is_limited=not is_exclusive)
     await join_merged_records(pending)  # first, because it skips the survivor's resources that are written
     move.types.update(await join_copies(move.survivors, pending, records))
+    await join_repeated_readings(pending)
     await pass_on_details(pending, now_s=now_s)
+    created = [number - ready[:number].count({}) for number in created if ready[number]]
+    ready = list(filter(None, ready))
     optional = (_types_in(ready).intersection(CHART_TYPES) | move.types) - written
     # Without other optional entries, a rejection shows whether the server denies Location.
     located = ready if optional or skipped_types else with_locations(ready)

@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.patient_types import PATIENT_TYPES, filed_under, visit_references, with_visits
-from drivers.fhir.results.identity import UNIQUE, WITHDRAWN, identifier_value, objects, path_of
+from drivers.fhir.results.identity import UNIQUE, WITHDRAWN, identifier_value, objects, path_of, targets
 from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.chart_doubts import doubt_of_merged_allergy
 from drivers.fhir.updates.chart_lookup import chart_entries
@@ -29,6 +29,7 @@ from drivers.fhir.updates.visit_lookup import VISIT, is_retired, part_time
 
 # Each record keeps its own lists of allergies and insurers.
 _ENTRIES: Final = ("Appointment", "Condition", "DocumentReference", "Immunization", "Procedure")
+_OF_VISITS: Final = ("Condition", "Procedure")
 _OWN_SYSTEMS: Final = (UNIQUE, "urn:edge-gateway:")
 
 
@@ -48,6 +49,44 @@ async def join_copies(survivors: Mapping[str, str], pending: PendingState, serve
     if VISIT in types:
         await reconcile_diagnoses(pending)
     return types
+
+
+async def join_entries_of_visits(pending: PendingState) -> None:
+    """Join the diagnoses and procedures that follow a visit with those that have overtaken that change."""
+    for _, retired in pending.written(VISIT):
+        visit = pending.address(targets(retired, "partOf")[0]) if is_retired(retired) else ""
+        if not visit.startswith(f"{VISIT}/") or (changed := part_time(retired, "status")) is None:
+            continue
+        originals = await _join_entries(visit, changed, pending)
+        for address, resource in pending.written(*PATIENT_TYPES) if originals else ():
+            pending.put(address, resource, with_references(resource, originals))
+        if originals:
+            await reconcile_diagnoses(pending)
+
+
+async def _join_entries(visit: str, changed: EventTime, pending: PendingState) -> dict[str, str]:
+    """Return the path of each joined entry by that of its copy."""
+    originals: dict[str, str] = {}
+    for type_ in _OF_VISITS:
+        written = {
+            address: entry
+            for address, entry in pending.written(type_)
+            if "id" in entry and _is_mapped(entry) and visit in map(pending.address, visit_references(entry))
+        }
+        patients = targets(await pending.get(visit) or {}, "subject") if written else []
+        records = [record for url in patients for record in await pending.lookup.patient_records(url)]
+        stored = await chart_entries(type_, records, pending.server)
+        own = {path_of(entry): entry for entry in stored if visit in visit_references(entry)}
+        moved = {path: entry for path, entry in written.items() if path not in own}
+        for path, entry in own.items():
+            copy, time = written.get(path, entry), times_of(entry).latest()
+            if time is None or time.is_before(changed) or not _is_mapped(copy):
+                continue
+            if key := next((key for key, original in moved.items() if is_same_entry(copy, original)), None):
+                originals[path], original = key, moved.pop(key)
+                pending.put(path, copy, _ended_entry(copy))
+                pending.put(key, original, _joined_entry(original, copy))
+    return originals
 
 
 class _Records:
@@ -75,14 +114,7 @@ class _Records:
         for type_ in _ENTRIES:
             for copy in await self._own(type_):
                 if original := next((item for item in self._moved(type_) if self._is_copy(copy, item)), None):
-                    content = _content(copy)
-                    ended = (
-                        withdrawn_diagnosis(content)
-                        if type_ == "Condition"
-                        else {**content, "status": WITHDRAWN}
-                    )
-                    joined = with_note(with_newer_parts(original, content), CHECK, "")
-                    self._replace(copy, ended, original, joined)
+                    self._replace(copy, _ended_entry(copy), original, _joined_entry(original, copy))
         await self._end_allergies()
         for address, resource in self._pending.written(*PATIENT_TYPES) if self._originals else ():
             self._pending.put(address, resource, with_references(resource, self._originals))
@@ -101,7 +133,7 @@ class _Records:
 
     def _is_copy(self, copy: Resource, entry: Resource) -> bool:
         visits, time = visit_references(copy), times_of(copy).latest()
-        if copy["resourceType"] in {"Condition", "Procedure"} and (visits or visit_references(entry)):
+        if copy["resourceType"] in _OF_VISITS and (visits or visit_references(entry)):
             return visits == visit_references(entry) and is_same_entry(copy, entry)
         return bool(time and self._time and not time.is_before(self._time)) and is_same_entry(copy, entry)
 
@@ -141,6 +173,16 @@ class _Records:
         if after != before:
             self._types.add(before["resourceType"])
             self._pending.put(path_of(before), before, after)
+
+
+def _ended_entry(copy: Resource) -> Resource:
+    if copy["resourceType"] == "Condition":
+        return withdrawn_diagnosis(_content(copy))
+    return {**_content(copy), "status": WITHDRAWN}
+
+
+def _joined_entry(original: Resource, copy: Resource) -> Resource:
+    return with_note(with_newer_parts(original, _content(copy)), CHECK, "")
 
 
 def _is_mapped(resource: Resource) -> bool:

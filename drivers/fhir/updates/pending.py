@@ -93,6 +93,10 @@ class PendingState:
         change = update_entry(before, after) if self._unchanged.pop(address, None) else {"resource": after}
         self._entries[number] = {**self._entries[number], **change}
 
+    def remove(self, address: str) -> None:
+        """Leave out a new resource to which nothing refers. Its entry becomes empty, so indexes stay."""
+        self._entries[self._numbers.pop(address)] = {}
+
 
 def with_list(resource: Resource, name: str, items: list[Any]) -> Resource:
     """Return a copy with a list, or without the element if that is empty, which FHIR forbids."""

@@ -228,6 +228,8 @@ def _index(resource: Resource, name: str) -> set[str]:
             for identifier in resource.get("identifier", ())
         ]
         return {text for system, value in pairs for text in (f"{system}|{value}", f"{system}|", value)}
+    if name == "code":
+        return {coding.get("code") for coding in resource.get("code", {}).get("coding", ())}
     if name in {"_id", "status"}:
         return {resource.get(name.lstrip("_"))}
     if name in REFERENCES:

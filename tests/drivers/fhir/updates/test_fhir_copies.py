@@ -57,6 +57,38 @@ def test_the_visit_has_the_details_and_data_of_both_copies(order: tuple[int, ...
     assert [item["encounter"]["reference"] for item in data] == [f"Encounter/{visit['id']}"] * 2
 
 
+@pytest.mark.parametrize("order", [(0, 1, 2), (0, 2, 1)], ids=str)
+@pytest.mark.parametrize(
+    ("event", "patient", "number"), [("A40", A, "V1"), ("A47", A, "V1"), ("A45", A, "V1"), ("A50", B, "V2")]
+)
+def test_what_adt_repeats_under_a_new_number_is_stored_once(event, patient, number, order) -> None:
+    weight, prior = "OBX|1|NM|WT||70|kg|||||F", "||||V1" * (event in {"A45", "A50"})
+    sent = [
+        feed("A01", pv1("V1", f44=MORNING), weight, patient=patient),
+        feed(event, f"MRG|{patient}{prior}", pv1(number), patient=B, at=10),
+        feed("A08", pv1(number), weight, "OBX|2|NM|HT||70|kg|||||F", patient=B, at=20),
+    ]
+    history = after(*(sent[at] for at in order))
+    history.accept(
+        feed("A08", pv1(number), weight.replace("70", "71"), patient=B, at=21),
+        feed("A04", pv1("V3"), weight, patient=B, at=22),
+    )
+    values = [
+        (item["code"]["coding"][0]["code"], item["valueQuantity"]["value"])
+        for item in valid(history, "Observation")
+    ]
+    assert sorted(values) == [("HT", 70), ("WT", 70), ("WT", 70), ("WT", 71)]
+
+
+def test_a_merge_that_repeats_the_weight_stores_it_once_on_the_own_server(tmp_path: Path) -> None:
+    lines = pv1("V1"), "OBX|1|NM|WT||70"
+    messages = feed("A01", *lines), merge(*lines), feed("A08", *lines, patient=B, at=20)
+    rejections, store = store_documents(tmp_path, *messages)
+    weights = search_resources(store, "Observation")
+    store.close()
+    assert (set(rejections), len(weights)) == ({None}, 1)
+
+
 @pytest.mark.parametrize("fields", [{}, {"f44": MORNING}])
 def test_a_visit_without_a_number_is_joined_too(fields: dict[str, str]) -> None:
     transfer = feed("A02", pv1(f3="ICU", **fields), patient=B, at=20)
@@ -74,6 +106,27 @@ def test_events_that_overtake_a_new_number_or_a_move_join_the_visit(change: tupl
         feed(event, f"MRG|{patient}||||V1", pv1(number), patient=B, at=10),
     )
     assert list(map(beds, valid(history, "Encounter"))) == [["ICU active", "W1 completed"]]
+
+
+@pytest.mark.parametrize(
+    ("event", "patient", "number"), [("A50", B, "V2"), ("A42", B, "V2"), ("A45", A, "V1")]
+)
+@pytest.mark.parametrize("at", [20, 5])
+def test_entries_that_overtake_a_new_number_or_a_move_are_listed_once(event, patient, number, at) -> None:
+    later = feed("A08", pv1(number), "DG1|1||D", "DG1|2||E", "PR1|1||P", patient=B, at=at, declared=())
+    history = History(
+        feed("A01", pv1("V1", f44=MORNING), "DG1|1||D", "PR1|1||P", patient=patient, declared=()),
+        later,
+        feed(event, f"MRG|{patient}||||V1", pv1(number), patient=B, at=10, declared=()),
+    )
+    expected = ["D", "E"] if at == 20 else ["D", "D", "E"]  # before the change, they are of two visits
+    for _ in range(2):
+        (visit,) = valid(history, "Encounter")
+        listed = [history.resources[item["condition"]["reference"]] for item in visit["diagnosis"]]
+        assert sorted(item["code"]["coding"][0]["code"] for item in listed) == expected
+        assert sorted(fact.code for fact in read_chart(history.resources) if fact.status != WRONG) == expected
+        assert len(valid(history, "Procedure")) == len(expected) - 1
+        history.accept(later)
 
 
 @pytest.mark.parametrize(
