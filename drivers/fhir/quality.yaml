@@ -88,12 +88,12 @@ maps: # translation_maps/documents
   a final value that is released again with a new OBX-14:
     status: exempt
     risk: wrong
-    when: "An equal final number with a new `OBX-14` is stored beside the first, because it may be a point of a series. A correction with the time of one copy reaches the other only if each `OBX-14` equals its `OBR-22`."
+    when: "An equal final number with a new `OBX-14` is stored beside the first, because it may be a point of a series. A correction with the time of one copy reaches the other only if each `OBX-14` equals its `OBR-22`. Otherwise the other gets a note, if both were stored by then."
     remedy: "If `OBX-14` is the time of verification, clear it with an [edit](../hospitals/editing.md)."
   a final report with another service than its draft: {status: done, how: "it replaces the draft if the order was changed. Otherwise the order may have both services, so the draft stays with a note", proof: [tests/drivers/fhir/results/test_fhir_two_readings.py]}
   "an A03 without PV1-45, an A08 before its A02, and transfers whose time is wrong or corrected": {status: done, proof: [tests/system/hospital/test_visits.py, tests/drivers/fhir/updates/test_fhir_stays.py]}
   visits and chart entries whose messages overtake the merge: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py, tests/system/hospital/test_visits.py]}
-  diagnoses and procedures whose messages overtake A42, A45 or A50: {status: todo, kind: defect, why: "one that both copies of the visit have is listed twice"}
+  diagnoses and procedures whose messages overtake A42, A45 or A50: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py]}
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
   "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
   a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}
@@ -105,11 +105,13 @@ maps: # translation_maps/documents
     remedy: "[End them on the server](../operate/upgrading.md#fhir-resources)."
   insurers of visits that overlap: {status: done, how: "an open stay keeps them, and those of an open outpatient visit end with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py, tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   allergies of a retired number: {status: done, how: "a duplicate gets a note, and so does one that a deletion may mean", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
-  a weight that is repeated after a merge:
-    status: exempt
+  a weight that ADT repeats after a merge, a move or a new number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py]}
+  a monitor's reading that is repeated after a merge:
+    status: todo
+    kind: defect
     risk: wrong
-    when: "A weight without a time that ADT repeats after a merge is stored once for each of the two patient numbers."
-    remedy: "Have the sender state its time in `OBX-14`, or ignore the equal value."
+    when: "A reading that a monitor repeats under new order numbers, such as the last cuff pressure, is stored once for each patient number of a merged patient. Both have the same time and value."
+    remedy: "Count readings with the same code, time and value once."
   an older list that arrives after an empty first list: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   several drafts without a date, and a file in pieces that is no PDF: {status: done, how: "they stay, with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   an entry whose local code gets another text: {status: done, how: "the older one gets a note, because the code may be a placeholder such as OTHER", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
@@ -154,11 +156,11 @@ client: # destinations and `gateway probe fhir`
   nulls in single components and in fields of one NK1: {status: done, how: "dead-lettered if the stored resource does not show what they delete", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
   nulls in PID-2, PID-4 and PV1-50: {status: done, how: "the number gets a note, because it does not show which field or sender it is from", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a correction whose original is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, it is retried for up to 30 s", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a server whose index is very slow, or also serves its conditions:
+  a result whose earlier version is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, messages wait until searches find the last write", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
+  a slow index after a takeover, and conditions that lag:
     status: exempt
     risk: wrong
-    when: "If a server needs more than 30 s to index a result, a correction just after a restart does not find it. A draft that was written just before the restart can also stay beside a final result with another time. If the server's conditional creates lag too, a lost response duplicates results."
+    when: "After a takeover or a power failure, the gateway does not know its last write. A draft that the server has not indexed yet can then stay beside a final result with another time, and so can the original of a correction if indexing takes more than 30 s. If the server's conditional creates lag too, a lost response duplicates results."
     remedy: "Use a server that indexes identifiers at once."
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
   second numbers that an earlier release stored:
@@ -246,11 +248,7 @@ client: # destinations and `gateway probe fhir`
     when: "A changed final text is kept beside the stored one, even if that is the newer one and an old feed is sent again. So is a corrected report with an addendum that is no longer than the stored text, or repeats none of its lines."
     remedy: "Declare whole reports or texts for a sender that repeats them."
   a cancellation whose sender or service is unclear: {status: done, how: "that of another application is dead-lettered, and the parts of a profile get a note", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
-  the placer cancels a report that an earlier release stored:
-    status: exempt
-    risk: wrong
-    when: "0.6.0 and earlier did not store which application sent a report. So `ORC-1` `OC` or `CR` for such a report counts as the laboratory's, unless `MSH-3` is the authority of only the placer number."
-    remedy: "If the placer sends `OC`, set it to `CA` with an edit."
+  the placer cancels a report that an earlier release stored: {status: done, how: "its sender is unknown, so an order message is dead-lettered unless MSH-3 is the authority of the filler number", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
   a panel that does not name its organism: {status: done, how: "its susceptibilities get a note if the organism may have changed", proof: [tests/drivers/fhir/results/test_fhir_result_notes.py]}
   preliminary values of a device under one OBR-7:
     status: exempt

@@ -21,8 +21,9 @@ from drivers.fhir.results.senders import is_other_reporter
 from drivers.fhir.updates.server_state import UpdateRejectedError
 
 OTHER_APPLICATION: Final = (
-    "found results, and their cancellation (ORC-1 OC or CR) from another application (MSH-3): set ORC-1 to "
-    "CA if that is the placer, or else give both messages the same MSH-3"
+    "found results, and their cancellation (ORC-1 OC or CR) from another application (MSH-3), or the sender "
+    "of the results is unknown: set ORC-1 to CA if it comes from the placer, or else send it as ORU^R01 with "
+    "OBR-25 X"
 )
 
 

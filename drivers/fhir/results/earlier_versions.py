@@ -32,6 +32,7 @@ from drivers.fhir.results.lateness import (
     may_be_repeated,
     reported_at,
     sent_at,
+    was_corrected,
 )
 from drivers.fhir.updates.event_times import EventTime, parse_event_time
 from drivers.fhir.updates.server_state import UpdateRejectedError
@@ -90,6 +91,18 @@ def are_copies(versions: Sequence[Version]) -> bool:
     values = [list(map(observed_value, version)) for version in versions]
     is_released = all(has_release_time(line) and is_final(line) for version in versions for line in version)
     return is_released and all(value == values[0] for value in values)
+
+
+def possible_copies(group: Group, lines: Iterable[Resource]) -> list[Resource]:
+    """Return the final values that equal one which the group changes. They may also be points of a series."""
+    is_ended = group.resource.get("status") in VOID
+    changed = [
+        observed_value(line)
+        for line in group.stored
+        if is_final(line) and (is_ended or (group.effect is Effect.REPLACES and not group.has_value(line)))
+    ]
+    originals = [line for line in lines if line.get("status") == "final" and not was_corrected(line)]
+    return [line for line in originals if observed_value(line) in filter(None, changed)]
 
 
 def is_of_later_sample(group: Group, stored: Resource) -> bool:

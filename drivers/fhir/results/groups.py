@@ -69,6 +69,8 @@ class Group:
     cancelled: list[Resource] = field(default_factory=list)
     # for a report: paths of the readings that it omits, which stay valid because another report lists them
     unlisted: set[str] = field(default_factory=set)
+    # for a correction or cancellation: the values with another time that equal the one which it replaces
+    equal: list[Resource] = field(default_factory=list)
     siblings: list[Resource] = field(default_factory=list)  # further services that take an order's status
     later_status: str = ""  # the status that a newer message gave it, its whole order or its report
     is_late: bool = False  # the server has a newer version, which is kept

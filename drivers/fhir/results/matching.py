@@ -18,6 +18,7 @@ from drivers.fhir.results.earlier_versions import (
     group_versions,
     identical_version,
     is_of_later_sample,
+    possible_copies,
     require_same_sample,
 )
 from drivers.fhir.results.groups import (
@@ -48,7 +49,7 @@ from drivers.fhir.results.identity import (
     targets,
     time_of,
 )
-from drivers.fhir.results.lateness import has_release_time, is_older, is_overtaken, later_status
+from drivers.fhir.results.lateness import has_release_time, is_final, is_older, is_overtaken, later_status
 from drivers.fhir.results.legacy import LegacyMatcher, is_of_report, legacy_tokens, require_certainty
 from drivers.fhir.results.lookup import ResultLookup
 from drivers.fhir.results.numbers import FILLER, value_tokens
@@ -144,6 +145,8 @@ class Matcher:
             require_no_undoing(group)
             require_new_correction(group)
             require_all_values(group)
+            group.equal = [line for line in group.equal if path_of(line) not in self._claims.paths]
+            self._claims.paths.update(map(path_of, group.equal))
         for group in of_type[REPORT]:
             group.is_late = group.is_late or reopens_final_report(group)
             require_one_original(group)
@@ -238,8 +241,13 @@ class Matcher:
             is_restated = group.effect is Effect.REPLACES and group.instruction("restates-text")
             if is_restated and not group.is_late and not is_declared(group.report):
                 await self._find_obsolete_lines(group)
-            elif group.revises and not group.is_reading and any(map(has_release_time, group.stored)):
+            elif group.revises and not group.is_reading and self._may_have_copies(group):
                 await self._find_copies(group)
+
+    def _may_have_copies(self, group: Group) -> bool:
+        is_released = any(map(has_release_time, group.stored))
+        has_others = not self._claims.paths.issuperset(result_paths(group.earlier_reports))
+        return is_released or (has_others and any(map(is_final, group.stored)))
 
     async def _find_copies(self, group: Group) -> None:
         """Find the other releases of the value that a correction or cancellation replaces."""
@@ -251,6 +259,8 @@ class Matcher:
         if are_copies([group.stored, *group_versions(lines)]):
             group.obsolete = lines
             self._claims.paths.update(map(path_of, lines))
+        else:
+            group.equal = possible_copies(group, lines)
 
     def _may_have_other_time(self, group: Group) -> bool:
         """Return False if a search for other versions of an observation is certainly useless."""

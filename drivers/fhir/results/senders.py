@@ -64,10 +64,13 @@ def _add_sender(group: Group, system: str, name: str) -> None:
 
 
 def is_other_reporter(sender: str, report: Resource) -> bool:
-    """Return whether an application has neither sent a stored report nor assigned its filler number."""
-    names = {identifier_value(report, system) for system in (SENDER, REPORTER)} - {""}
+    """Return whether an application is not known to have sent a report, or to have assigned its number.
+
+    0.6.0 and earlier did not store who sent a report.
+    """
+    names = {identifier_value(report, system) for system in (SENDER, REPORTER)}
     authorities = {as_identifier(number).authority for number in numbers_of(report, FILLER)}
-    return bool(sender and names) and sender not in names | authorities
+    return bool(sender) and sender not in names | authorities
 
 
 def _is_taken(report: Group, numbered: Sequence[Resource], sender: str) -> bool:

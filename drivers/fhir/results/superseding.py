@@ -77,6 +77,9 @@ from drivers.fhir.updates.server_state import ServerState
 from drivers.fhir.updates.sets import update_entry
 
 _TIMES: Final = frozenset({"effectiveDateTime", "effectivePeriod"})
+_MAY_BE_COPY: Final = (
+    "May be outdated: an equal value of this report with another time has been corrected or withdrawn."
+)
 
 
 async def supersede(entries: list[BundleEntry], server: ServerState) -> list[BundleEntry]:
@@ -134,6 +137,9 @@ class _Rewriter:
             self._withdraw(group, line)
         self.added.extend(
             update_entry(line, as_addendum(line)) for line in group.addenda if not added_at(line)
+        )
+        self.added.extend(
+            update_entry(line, with_note(line, _MAY_BE_COPY, _MAY_BE_COPY)) for line in group.equal
         )
         pairs, surplus = _pair_with_stored(group)
         for entry, stored in pairs:
@@ -277,6 +283,8 @@ def _next_version(group: Group, entry: BundleEntry, stored: Resource, resource: 
         resource = with_replaced_time(resource, group, stored)
     if group.type_ == OBSERVATION:
         resource = with_replaced_version(resource, group)
+        if note_of(stored, _MAY_BE_COPY) and not group.revises and group.has_value(stored):
+            resource = with_note(resource, _MAY_BE_COPY, _MAY_BE_COPY)  # it may only have been sent again
     return _in_stored_order(_stamped(group, entry, stored, resource), stored)
 
 

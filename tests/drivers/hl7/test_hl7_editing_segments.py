@@ -141,6 +141,10 @@ def test_extract_joins_pieces_with_different_codes(subtype, file):
     assert parts(lines, EXTRACT) == [file, file]
 
 
+def test_extract_takes_texts_with_different_codes_for_whole_files():
+    assert parts("OBX||ED|A||^^PLAIN^A^one OBX||ED|B||^^PLAIN^A^two", EXTRACT) == [b"one", b"two"]
+
+
 def test_extract_decodes_each_repetition():
     assert parts(r"OBX||ED|||^^^Base64^QU\X0D0A\JD~^^^Hex^4142~^^^A^a\T\b", EXTRACT) == [
         b"ABC",

@@ -4,6 +4,7 @@ from itertools import permutations
 
 import pytest
 
+from drivers.fhir.results.identity import REPORTER
 from tests.drivers.fhir.results.result_messages import MONDAY, PLACED, WRONG, after, at, message, obx, oru
 from tests.drivers.fhir.updates.update_rig import segment
 
@@ -57,9 +58,9 @@ def test_a_correction_without_sub_ids_keeps_the_numbered_findings_in_a_note():
     assert notes(records, "This correction")["Scar"].split("\n")[1:] == ["Cyst", "Stone"]
 
 
-def cancellation(status, sender="LAB", service="E", filler="17^LIS"):
+def cancellation(status, sender="LAB", service="E", filler="17^LIS", type_="ORM^O01"):
     request = segment("OBR", {2: "P1^CPOE", 3: filler, 4: service, 7: MONDAY, 25: status})
-    return message("ORM^O01", 2, f"ORC|OC|P1^CPOE|{filler}", request, sender=sender)
+    return message(type_, 2, f"ORC|OC|P1^CPOE|{filler}", request, sender=sender)
 
 
 def result(status="F"):
@@ -75,6 +76,41 @@ def test_only_the_application_that_reported_results_cancels_them(status, report)
     assert "from another application" in str(after(cancellation(report, "HIS")).send(result(status)))
     for sender in ("LAB", "LIS"):
         assert after(result(status), cancellation(report, sender)).valid() == ["A 5 cancelled"]
+
+
+@pytest.mark.parametrize(("status", "report"), [("F", "X"), ("P", "")])
+def test_a_report_whose_sender_was_not_stored_is_not_cancelled_on_a_guess(status, report):
+    def as_released():
+        records = after(result(status))
+        (stored,) = records.resources_of_type("DiagnosticReport")
+        stored["identifier"] = [item for item in stored["identifier"] if item["system"] != REPORTER]
+        return records
+
+    records = as_released()
+    before = records.valid()
+    assert "send it as ORU^R01" in str(records.send(cancellation(report, "HIS")))
+    assert records.valid() == before
+    for server, accepted in (
+        (records, cancellation("X", type_="ORU^R01")),
+        (as_released(), cancellation(report, "LIS")),
+    ):
+        assert (server.send(accepted), server.valid()) == ([None], ["A 5 cancelled"])
+
+
+@pytest.mark.parametrize(("value", "status"), [("4", "C"), ("6", "W"), ("6", "C")])
+def test_a_correction_marks_the_equal_values_that_may_be_its_other_releases(value, status):
+    def released(value, status, minute, sent):
+        return oru(obx(value, status, more={2: "ST", 14: at(minute)}), obr={25: "F"}, sent=sent)
+
+    sent = [released(text, "F", minute, minute) for minute, text in enumerate("656")]
+    sent.append(released(value, status, 2, 3))
+    records = after()
+    for _ in range(2):
+        assert not any(records.send(*sent))
+        assert {"A 5 final", "A 6 final"} <= set(records.valid())
+        assert list(notes(records, "May be outdated")) == ["6"] * ((value, status) != ("6", "C"))
+    assert records.send(released("4", "C", 0, 4)) == [None]
+    assert notes(records, "May be outdated") == {}
 
 
 @pytest.mark.parametrize("step", [1, -1])
