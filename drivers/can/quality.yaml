@@ -76,7 +76,7 @@ signals:
   polling by OBD-II and UDS, and ISO-TP: {status: todo, kind: not-planned, why: "the gateway sends no diagnostic requests, and drops multi-frame responses"}
   imported maps yield the same values as the database, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/database/test_import_values.py]}
   finding tags in the console: {status: done, how: "with python-can on a serial adapter; not tested on SocketCAN", proof: [tests/drivers/can/test_can_browse.py]}
-  a pair copies a database that was uploaded in a form: {status: todo, kind: missing, why: "a pair copies only YAML files and secrets; upload the same file on both gateways"}
+  a pair copies a database that was uploaded in a form: {status: todo, kind: defect, why: "a pair copies only YAML files and secrets; upload the same file on both gateways"}
   a replaced database changes the configuration's version: {status: todo, kind: defect, why: "the version does not cover databases; the fleet and shadows rely on its definition"}
   a repeated import in which a signal changes both its position and its factor, but not its unit: {status: done, proof: [tests/config/imports/test_import_maps.py]}
   device maps from databases, device map test cases, explanations of values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
