@@ -126,7 +126,8 @@ class Administration:
     async def _add(self, new: NewApplication, by: str) -> Response:
         if not _ID.fullmatch(new.id):
             expected = "1 to 64 letters, digits, dots, hyphens and underscores"
-            raise ApiError(400, f"invalid name {new.id!r:.100}", field="id", expected=expected)
+            detail = f"invalid name {new.id!r:.100}: use {expected}"
+            raise ApiError(400, detail, field="id", expected=expected)
         _require_rights(new.may)
         if len(await self._records()) >= APPLICATIONS_MAX:
             raise ApiError(409, f"the limit of {APPLICATIONS_MAX} applications has been reached")
