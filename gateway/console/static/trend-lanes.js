@@ -19,7 +19,7 @@ export function groupLanes(lines) {
 /** Returns the height in px that the lanes need to be readable. `em` is the size of their type. */
 export const neededHeight = (lanes, em) => lanes.reduce((sum, lane) => sum + (lane.isStrip ? 3.6 : 7) * em, 0);
 
-/** Sets the `top` and `height` of each lane, below a row for its title. Strips have a fixed height if there is room. */
+/** Sets the `top` and `height` of each lane, below a `heading` for its title. Strips have a fixed height if there is room. */
 export function placeLanes(lanes, top, height, em) {
   const strips = lanes.filter((lane) => lane.isStrip).length;
   const stripHeight = strips === lanes.length ? height / strips : 3.6 * em * Math.min(1, height / neededHeight(lanes, em));
@@ -27,7 +27,7 @@ export function placeLanes(lanes, top, height, em) {
   for (const lane of lanes) {
     const whole = lane.isStrip ? stripHeight : laneHeight;
     const heading = Math.min(lane.title || lanes.length > 1 ? 1.8 * em : 0.6 * em, whole / 2);
-    Object.assign(lane, { top: top + heading, height: whole - heading });
+    Object.assign(lane, { heading, top: top + heading, height: whole - heading });
     top += whole;
   }
 }

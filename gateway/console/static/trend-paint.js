@@ -6,7 +6,8 @@
 import { valueText } from "./texts.js";
 
 const SHADE = 0.14; // opacity of the shading for periods without a good value
-const STATE_SHADES = [0.1, 0.45, 0.22, 0.58, 0.33]; // opacity of the states of a switch or enumeration, in turn
+const STATE_BARS = [0.08, 0.32, 0.16, 0.24]; // height of the bar below each state of a switch or enumeration, as a share of its lane
+const LINE_EM = 1.1; // the room that a label needs
 const COLOURS = 8;
 
 export const style = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
@@ -16,6 +17,7 @@ export const fontOf = (px) => `${px}px system-ui, sans-serif`;
 /** Paints one frame. All lengths are in canvas pixels. */
 export class Painter {
   hasGap = false;
+  #labelled = []; // the vertical positions of the axis labels so far
 
   /** `lines` describe the series of `data`, `em` is the size of the type, and nothing is drawn after `now`. */
   constructor(plot, { data, lines, em, now, isFitted }) {
@@ -48,7 +50,13 @@ export class Painter {
     }
     ctx.fillStyle = style("--soft");
     ctx.textAlign = "right";
-    for (const { value, text } of lane.ticks ?? []) ctx.fillText(text, box.left - em / 2, yOf(lane, value));
+    for (const { value, text } of lane.ticks ?? []) {
+      const y = yOf(lane, value);
+      if (this.#labelled.some((other) => Math.abs(other - y) < LINE_EM * em)) continue;
+      this.#labelled.push(y);
+      ctx.fillText(text, box.left - em / 2, y);
+    }
+    if (laneCount > 1 && lane.heading < LINE_EM * em) return;
     ctx.textAlign = "left";
     const titles = [[lane.title, style("--text")]];
     if (laneCount > 1) titles.push(...lane.numbers.map((number) => [this.lines[number].name, colour(number)]));
@@ -57,7 +65,7 @@ export class Painter {
       const width = ctx.measureText(text).width;
       if (left > box.left && left + width > box.left + box.width) break;
       ctx.fillStyle = fill;
-      ctx.fillText(text, left, lane.top - em * 0.7);
+      ctx.fillText(text, left, lane.top - Math.min(em * 0.7, laneCount > 1 ? lane.heading / 2 : Infinity));
       left += width + em;
     }
   }
@@ -119,16 +127,18 @@ export class Painter {
     const y = Math.round(yOf(lane, value));
     ctx.fillStyle = style(isRaised ? "--bad" : "--soft");
     for (let x = box.left; x < box.left + box.width; x += em * 0.9) ctx.fillRect(x, y, em * 0.55, thin * (isRaised ? 2 : 1));
+    if (lane.height < 2 * LINE_EM * em) return;
     ctx.fillText(`${label} ${value}`.trim(), box.left + em / 2, y + (y - lane.top > em * 1.3 ? -0.65 : 0.85) * em);
   }
 
-  /** Draws each period in one state as a block with its name, and each step with a change as a solid column. */
+  /** Draws each period in one state as a bar with its name, and each step with a change as a solid column. */
   #strip(lane) {
     const { ctx, box, em } = this;
     const [number] = lane.numbers;
     const [line, { type, labels }] = [this.data.series[number], this.lines[number]];
     const states = Object.keys(labels ?? { 0: "", 1: "" });
     const blocks = [];
+    this.#gaps(lane, number);
     this.#columns(line, (left, width, isGood, index) => {
       if (!isGood) return;
       const state = line.low[index] === line.high[index] ? line.low[index] : null;
@@ -139,14 +149,12 @@ export class Painter {
     const [fill, ink] = [colour(number), style("--text")];
     for (const { state, left, right } of blocks) {
       ctx.fillStyle = fill;
-      ctx.globalAlpha = state === null ? 1 : STATE_SHADES.at(states.indexOf(String(state)) % STATE_SHADES.length);
-      ctx.fillRect(left, lane.top, right - left, lane.height);
-      ctx.globalAlpha = 1;
-      ctx.fillRect(left, lane.top + lane.height - 2 * this.thin, right - left, 2 * this.thin);
-      if (state === null) continue;
+      const height = Math.ceil(lane.height * (state === null ? 1 : STATE_BARS.at(states.indexOf(String(state)) % STATE_BARS.length)));
+      ctx.fillRect(left, lane.top + lane.height - height, right - left, height);
+      if (state === null || lane.height < LINE_EM * em) continue;
       const text = valueText(type === "bool" ? Boolean(state) : state, { labels });
       ctx.fillStyle = ink;
-      if (ctx.measureText(text).width + em * 0.6 < right - left) ctx.fillText(text, left + em * 0.4, lane.top + lane.height / 2);
+      if (ctx.measureText(text).width + em * 0.6 < right - left) ctx.fillText(text, left + em * 0.4, lane.top + Math.max(lane.height * 0.36, em * 0.55));
     }
   }
 }

@@ -227,7 +227,7 @@ export class Trend {
     if (!this.data) return;
     const ratio = plot.ctx.canvas.width / plot.width;
     const painter = new Painter(plot, { data: this.data, lines: this.lines, em: this.em * ratio, now: this.now, isFitted: Boolean(this.#fitted) });
-    painter.paint(this.lanes.map((lane) => ({ ...lane, top: lane.top * ratio, height: lane.height * ratio })));
+    painter.paint(this.lanes.map((lane) => ({ ...lane, heading: lane.heading * ratio, top: lane.top * ratio, height: lane.height * ratio })));
     const omitted = this.data.series.filter((line) => line.omitted).map((line) => `${line.name} (${line.omitted.join(", ")})`);
     if (!this.lanes.length) this.#hint = "Text cannot be plotted.";
     else if (omitted.length) this.#hint = `Earlier values cannot be converted and are not plotted: ${omitted.join(", ")}.`;

@@ -37,6 +37,7 @@ class WidgetTag(msgspec.Struct, frozen=True, kw_only=True):
     """The facts about a tag that widgets need in addition to its value."""
 
     name: str
+    unit: str
     kinds: list[Kind]  # the suitable kinds of widget, the best first
     totals: list[Total]  # the suitable functions of a bar chart, the best first
     is_float: bool  # a widget can round its values
@@ -80,6 +81,7 @@ def _describe(compiled: CompiledSite, alarms: Alarms | None, point: Point) -> Wi
         low, high = default_scale(point.low, point.high, [limit.value for limit in limits])
     return WidgetTag(
         name=point.name,
+        unit=point.unit,
         kinds=suitable_kinds(point, has_limits=bool(limits)),
         totals=suitable_totals(point),
         is_float=point.type is ValueType.FLOAT,

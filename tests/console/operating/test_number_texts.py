@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from datetime import UTC, datetime
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -150,6 +151,45 @@ def test_a_partly_good_column_is_drawn_next_to_its_good_neighbour(evaluate):
       return columns;
     }"""
     assert evaluate(script) == [[17, 3], [20, 10], [30, 4]]
+
+
+@pytest.mark.interop
+def test_a_tag_with_states_is_shaded_only_where_it_has_no_good_value(evaluate):
+    script = """async () => {
+      const { Painter } = await import("/trend-paint.js");
+      const shaded = [];
+      const ctx = document.createElement("canvas").getContext("2d");
+      ctx.fillRect = (x, y, width) => ctx.globalAlpha < 1 && shaded.push([x, width]);
+      const low = [0, null, 1, 1];
+      const data = { from: 0, step: 10, series: [{ low, high: low }] };
+      const plot = { ctx, bbox: { left: 0, width: 100 }, valToPos: (time) => time };
+      const painter = new Painter(plot, { data, lines: [{ type: "bool" }], em: 12, now: 40 });
+      painter.paint([{ numbers: [0], isStrip: true, top: 0, height: 20 }]);
+      return [shaded, painter.hasGap];
+    }"""
+    assert evaluate(script) == [[[10, 10]], True]
+
+
+@pytest.mark.interop
+def test_the_labels_of_low_lanes_do_not_overlap(evaluate):
+    script = """async () => {
+      const { Painter } = await import("/trend-paint.js");
+      const { groupLanes, placeLanes, scaleLane } = await import("/trend-lanes.js");
+      const labels = [];
+      const ctx = document.createElement("canvas").getContext("2d");
+      ctx.fillText = (text, x, y) => ctx.textAlign === "right" && labels.push(y);
+      const lines = ["A", "V", "W", "Hz"].map((unit) => ({ name: unit, unit }));
+      const data = { from: 0, step: 10, series: lines.map(() => ({ low: [0], high: [100] })) };
+      const lanes = groupLanes(lines);
+      placeLanes(lanes, 0, 140, 12);
+      for (const lane of lanes) scaleLane(Object.assign(lane, { limits: [] }), data, [0, 10], 2);
+      const plot = { ctx, bbox: { left: 0, width: 100 }, valToPos: (time) => time };
+      new Painter(plot, { data, lines, em: 12, now: 10 }).paint(lanes);
+      return labels;
+    }"""
+    heights = sorted(evaluate(script))
+    assert len(heights) >= 4
+    assert min(lower - upper for upper, lower in pairwise(heights)) >= 12
 
 
 @pytest.mark.interop

@@ -30,6 +30,13 @@ async function describe(names) {
   return names.map((name) => tags.find((tag) => tag.name === name) ?? { name, isMissing: true });
 }
 
+/** Returns the rows that a trend needs for its lanes: one for each unit, and half as much for each switch or enumeration. */
+function trendRows(tags) {
+  const numbers = tags.filter((tag) => !tag.kinds?.includes("state"));
+  const lanes = new Set(numbers.map((tag) => tag.unit)).size + (tags.length - numbers.length) / 2;
+  return Math.min(Math.max(2, Math.ceil(lanes + 0.5)), ROWS_MAX);
+}
+
 /** Returns a search field with its results. The server searches, so the number of tags does not matter. */
 function tagSearch(choose) {
   const results = element("div", { className: "tag-results" });
@@ -177,7 +184,7 @@ export async function widgetForm(widget, { searches = false, isExisting = false 
     const common = { kind: kind(), title: isSeveral() ? "" : controls.title.value.trim(), decimals, ...size };
     if (kind() === "alarms") return [{ ...common, device: controls.device.value.trim(), priority: controls.priority.value }];
     if (!tags.length) throw new Error("Choose a tag from the list.");
-    if (kind() === "trend") return [{ ...common, tags: tags.map((tag) => tag.name), span_ms: Number(controls.span.value) }];
+    if (kind() === "trend") return [{ height: trendRows(tags), ...common, tags: tags.map((tag) => tag.name), span_ms: Number(controls.span.value) }];
     return tags.map((tag) => {
       if (kind() === "bars") {
         const period = { every: controls.every.value, day_start: controls.dayStart.value, count: controls.count.valueAsNumber || null };
