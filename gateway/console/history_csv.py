@@ -46,20 +46,34 @@ async def history_csv(request: PageRequest) -> Response:
 
 
 async def _initial_rows(request: PageRequest, start: str) -> list[dict[str, Any]]:
-    """Return a row for each good value that was recorded before `start` and is still in effect then.
+    """Return a row for each tag with the good value that is in effect at `start`, or that says it has none.
 
     The result of an earlier period is not in effect: a sum of the rows would count that period too.
     """
     before = datetime.datetime.fromisoformat(start) - datetime.timedelta(milliseconds=1)
-    tags = [("tag", name) for name in request.request.query_params.getlist("tag")]
+    names = request.request.query_params.getlist("tag")
+    tags = [("tag", name) for name in names]
     span = {"from": before.isoformat(), "to": start, "every": "1ms", "limit": str(ROWS)}
     rows = (await request.read("/history/rows", query=urlencode([*tags, *span.items()])))["rows"]
-    held = {"kind": "value", "time": start, "quality": "good (unchanged since earlier)"}
+    spans = {row["name"]: row for row in rows if row["kind"] == "span"}
     return [
-        {**held, "name": row["name"], "value": row["last"], "unit": row.get("unit", "")}
-        for row in rows
-        if row["kind"] == "span" and row["good"] and not _is_of_spans(request, row["name"])
+        {"kind": "value", "time": start, "name": name, **_initial_cells(request, spans.get(name))}
+        for name in dict.fromkeys((*spans, *filter(request.image.find, names)))
+        if not _is_of_spans(request, name)
     ]
+
+
+def _initial_cells(request: PageRequest, span: Mapping[str, Any] | None) -> dict[str, Any]:
+    if span is None or not span["good"]:
+        return {"quality": "no good value recorded at the start"}
+    row, value = request.image.find(span["name"]), span["last"]
+    is_labelled = "recorded_type" not in span and isinstance(value, int)
+    return {
+        "value": value,
+        "text": row.tag.labels.get(str(int(value))) if row and is_labelled else None,
+        "unit": span.get("unit", ""),
+        "quality": "good (unchanged since earlier)",
+    }
 
 
 def _is_of_spans(request: PageRequest, name: str) -> bool:

@@ -168,6 +168,17 @@ def test_the_csv_does_not_repeat_the_result_of_an_earlier_period(console):
     assert [tag for tag, quality in rows if "unchanged" in quality] == ["oven/energy"]
 
 
+def test_the_csv_starts_with_each_state_or_says_that_there_is_no_value(console):
+    def rows(query):
+        text = console.client("vera")("GET", f"history.csv?initial=true&{query}").body.decode("utf-8-sig")
+        return [(row["text"], row["quality"]) for row in csv.DictReader(text.splitlines())]
+
+    until(
+        lambda: ("heating", "good (unchanged since earlier)") in rows("tag=oven/mode&from=-1s"), "the label"
+    )
+    assert ("", "no good value recorded at the start") in rows("tag=oven/mode&from=-2h&to=-1h")
+
+
 def test_an_engineer_is_offered_three_years_of_aggregates(open_trend):
     assert open_trend("vera", "trends?tag=oven/power").locator("#keep-aggregates").count() == 0
     page = open_trend("erik", "trends?tag=oven/power")
