@@ -99,6 +99,7 @@ class AlarmState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, 
     shelved_until_ns: int | None = None  # silenced until then; None: not shelved
     is_shelved_once: bool = False  # shelving ends sooner if it clears
     comment: str = ""  # the last comment
+    comment_by: str = ""  # its author, if known
     changed_by: str = ""  # the user who last acted on the alarm; "" if the process caused the change
     value: AlarmValue = None  # the tag's value at the last change
     onset_value: AlarmValue = None  # once it has cleared: the value that raised it

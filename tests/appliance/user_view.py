@@ -19,6 +19,7 @@ NOT_COMPARED: Final = {
     "/sessions": "a backup has no sessions",
     "/history.csv": "as /history",
     "/history/rows": "as /history",
+    "/alarms/history.csv": "as /alarms/history",
     "/audit.csv": "as /audit",
     "/documents/rejected": "each request adds a record to the audit of documents, which is compared",
     "/discovery": "the ports of this machine",

@@ -149,7 +149,7 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
         "LastSeverity/SourceTimestamp": changed,
         "Comment": text_variant(state.comment or None),
         "Comment/SourceTimestamp": changed,
-        "ClientUserId": Variant(BuiltInType.STRING, state.changed_by),
+        "ClientUserId": Variant(BuiltInType.STRING, state.comment_by or state.changed_by),
         **_ACKED[state.is_acknowledged],
         **_CONFIRMED[state.is_confirmed],
         **_ACTIVE[state.is_active],

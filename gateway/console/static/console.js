@@ -92,13 +92,21 @@ if (document.getElementById("clock")) {
     count += 1;
     if (count % REFRESH_S === 0 && isLive() && !document.querySelector("dialog[open]")) htmx.trigger(body, "refresh");
   });
-  let focused = -1; // preserves the keyboard focus across a refresh
+  // Preserves the keyboard focus across a refresh. It never moves to another [data-row], where a key would act on the wrong item.
+  let focused = null; // { row, index }
+  const rowOf = (control) => control.closest("[data-row]")?.dataset.row;
+  const controls = (section, row) => [...section.querySelectorAll("a, button, input")].filter((control) => rowOf(control) === row);
   body.addEventListener("htmx:beforeSwap", ({ detail }) => {
-    focused = [...detail.target.querySelectorAll("a, button, input")].indexOf(document.activeElement);
+    const row = rowOf(document.activeElement);
+    const index = controls(detail.target, row).indexOf(document.activeElement);
+    if (detail.target.contains(document.activeElement)) focused = { id: detail.target.id, row, index };
   });
   body.addEventListener("htmx:afterSettle", ({ target }) => {
-    if (focused >= 0) target.querySelectorAll("a, button, input")[focused]?.focus({ preventScroll: true });
-    focused = -1;
+    if (focused?.id === target.id) {
+      const control = controls(target, focused.row)[focused.index] ?? Object.assign(target, { tabIndex: -1 });
+      if (document.activeElement === body) control.focus({ preventScroll: true });
+      focused = null;
+    }
     findWidgets();
     formatTimes();
   });

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -114,6 +114,19 @@ class Series:
                 yield from reversed(self._lines(number))
         except OSError as error:
             raise _storage_error(self._directory, error) from error
+
+    def contents(self) -> Iterator[bytes]:
+        """Yield the contents of each file, newest first, and change none. A last line may be incomplete.
+
+        Another `Series` may be writing meanwhile. Raises `StorageError`.
+        """
+        try:
+            for number in reversed(self._numbers()):
+                with suppress(FileNotFoundError), closing(self._files.open_read(self._path(number))) as file:
+                    yield file.pread(file.size(), 0)
+        except OSError as error:
+            reason = describe_os_error(error, "read")
+            raise StorageError(f"the audit file in {self._directory} cannot be read: {reason}") from error
 
     def write(self, *records: object, sync: bool) -> None:
         """Append each record as a line of JSON, as `append` does."""

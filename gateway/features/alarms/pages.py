@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import datetime
+import heapq
 from collections.abc import Iterator, Mapping
+from itertools import islice
+from operator import itemgetter
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.encoding.float32 import shortest_floats
+from gateway.features.alarms.history_views import EVENTS_MAX, TAG_EVENTS_MAX
 
 STALE_MS: Final = 24 * 3_600_000
 URGENT_SHOWN: Final = 5  # on the Overview page; the rest are on the Alarms page
@@ -51,30 +55,53 @@ async def _list(request: PageRequest, **query: object) -> dict[str, Any]:
 
 def _for_display(request: PageRequest, alarm: Mapping[str, Any]) -> dict[str, Any]:
     """Add the value that raised the alarm, and whether it has been active for more than 24 hours."""
-    [value] = shortest_floats([alarm.get("onset_value", alarm.get("value") if alarm["active"] else None)])
-    row = request.image.find(f"{alarm.get('device')}/{alarm.get('tag')}")
-    text = "" if value is None or isinstance(value, bool) else _value_text(value)
+    value = alarm.get("onset_value", alarm.get("value") if alarm["active"] else None)
     return {
         **alarm,
-        "raised_at": row.tag.labels.get(text, text) if row and alarm["condition"] == "state" else text,
+        "raised_at": _value_text(request, alarm["name"], value),
         "is_stale": alarm["active"] and 0 < _ms(alarm.get("since")) < request.image.now_ms - STALE_MS,
     }
 
 
-def _value_text(value: object) -> str:
-    return repr(value).removesuffix(".0") if isinstance(value, float) else str(value)
+def _value_text(request: PageRequest, name: str, value: Any) -> str:
+    """Format a value of the alarm `name`. That of a state alarm is shown with its label."""
+    [value] = shortest_floats([value])
+    if value is None or isinstance(value, bool):
+        return ""
+    text = repr(value).removesuffix(".0") if isinstance(value, float) else str(value)
+    source, _, condition = name.partition(":")
+    row = request.image.find(source) if condition == "state" else None
+    return row.tag.labels.get(text, text) if row else text
+
+
+def _events(request: PageRequest, log: Mapping[str, Any], count: int) -> list[dict[str, Any]]:
+    """Merge the `actions` and `changes` of a response, and return the newest first."""
+    changes = (
+        change | {"shown": _value_text(request, change["name"], change["value"])} for change in log["changes"]
+    )
+    events = heapq.merge(log["actions"], changes, key=itemgetter("time_ms"), reverse=True)
+    return list(islice(events, count))
 
 
 async def show_alarm_history(request: PageRequest) -> dict[str, Any]:
     """Return the template values for the history page.
 
-    It covers 24 hours, or the `hours` given in the URL.
+    It covers 24 hours, or the `hours` given in the URL. `source` and `events=actions` filter it.
     """
-    hours = request.request.query_params.get("hours", "24")
+    parameters = request.request.query_params
+    hours = parameters.get("hours", "24")
     hours = hours if hours.isdecimal() and 0 < int(hours) <= 24 * 366 else "24"
-    history = await request.read("/alarms/history", query=f"hours={hours}")
+    source, has_only_actions = parameters.get("source", "").strip(), parameters.get("events") == "actions"
+    query = urlencode({"hours": hours, "source": source})
+    history = await request.read("/alarms/history", query=query)
+    events = _events(request, history | {"changes": []} if has_only_actions else history, EVENTS_MAX)
     return {
         "history": history,
+        "events": events,
+        "is_truncated": len(events) == EVENTS_MAX,
+        "query": query,
+        "source": source,
+        "has_only_actions": has_only_actions,
         "stale": (await _list(request, state="all", limit=0))["stale"],
         "recipients": await request.read("/notifications"),
         "notification_warnings": await notification_warnings(request),
@@ -124,14 +151,16 @@ def _alarm_sentences(counts: Mapping[str, Any]) -> Iterator[str]:
 async def _show_alarms_of_tag(request: PageRequest) -> dict[str, Any]:
     device, tag = (quote(request.request.path_params[name], safe="") for name in ("device", "tag"))
     try:
-        entries = (await request.read(f"/alarms/tags/{device}/{tag}"))["alarms"]
+        response = await request.read(f"/alarms/tags/{device}/{tag}")
     except ApiError as error:
         if error.problem.status != 503:
             raise
         return {"outage": error.problem.detail}  # the rest of the tag's page still works
+    entries = response["alarms"]
     outcomes = [(entry["recipients"], entry["reason"]) for entry in entries]
     return {
         "entries": [entry | {"alarm": _for_display(request, entry["alarm"])} for entry in entries],
+        "events": _events(request, response, TAG_EVENTS_MAX),
         "have_same_recipients": all(outcome == outcomes[0] for outcome in outcomes),
     }
 

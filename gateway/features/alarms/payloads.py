@@ -47,6 +47,7 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     changed: str
     shelved_until: str = ""
     comment: str = ""
+    comment_by: str = ""  # the author of the comment
     by: str = ""  # who last acknowledged, shelved or otherwise acted on the alarm
     sequence: int  # increases with each change
 
@@ -67,7 +68,7 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             "first out" if self.first_out else "",
             f"until {self.shelved_until}" if self.shelved_until else "",
             f"value is {self.quality}" if self.quality.startswith("bad") else "",
-            f"{self.by}: {self.comment}" if self.comment else "",
+            f"{self.comment_by}: {self.comment}" if self.comment_by else self.comment,
         )
         return "; ".join(filter(None, notes))
 
@@ -194,6 +195,7 @@ def alarm_view(state: AlarmState) -> AlarmView:
         changed=_time(state.changed_ns or None),
         shelved_until=_time(state.shelved_until_ns),
         comment=state.comment,
+        comment_by=state.comment_by,
         by=state.changed_by,
         sequence=state.sequence,
     )
@@ -220,7 +222,7 @@ def parse_request(query: str, *, who: str) -> AlarmRequest:
         raise ValueError("for: required with do=shelve (such as for=8h), and not allowed with other actions")
     reason = printable_parameter(fields, "why")
     if action == "shelve" and not reason:
-        raise ValueError("why: found none, expected a reason for shelving the alarm")
+        raise ValueError("shelving needs a reason that says why the alarm is silenced")
     claimed = printable_parameter(fields, "by")
     return AlarmRequest(
         action=AlarmAction(action),

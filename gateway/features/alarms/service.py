@@ -44,7 +44,7 @@ from gateway.features.alarms.publishing.receivers import AlarmReceivers
 from gateway.features.alarms.publishing.restatement import AbsentFault, Restatement
 from gateway.features.alarms.publishing.sequence_clock import SequenceClock
 from gateway.features.alarms.removal import listed_as
-from gateway.features.alarms.saving.history import AlarmChange, AlarmHistory
+from gateway.features.alarms.saving.history import AlarmHistory, AlarmLog
 from gateway.features.alarms.saving.ownership import AlarmOwners, with_current_owners
 from gateway.features.alarms.saving.pair_state import PairState
 from gateway.features.alarms.saving.run_marks import RunMarks
@@ -454,9 +454,9 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
     async def _write_history(self) -> None:
         await self._run_in_thread(self._history.write)
 
-    async def history_since(self, since_ms: int) -> Sequence[AlarmChange]:
-        """Return the history of alarms being raised and clearing since `since_ms`, oldest first."""
-        return await self._run_in_thread(lambda: list(self._history.read(since_ms)))
+    async def history_since(self, since_ms: int, *, source: str = "", newest: int | None = None) -> AlarmLog:
+        """Return the events since `since_ms`. See `AlarmHistory.read`."""
+        return await self._run_in_thread(lambda: self._history.read(since_ms, source, newest))
 
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.persistent_states(proposed))

@@ -11,7 +11,9 @@ from gateway.config.keys.alarms import LIMITS
 from gateway.config.site import Site
 from gateway.config.values import duration_text
 from gateway.core.alarms import SILENT, Alarms, AlarmState
+from gateway.features.alarms.history_views import AlarmChangeView
 from gateway.features.alarms.payloads import AlarmView, RecipientStatus, alarm_view
+from gateway.features.alarms.saving.action_log import LoggedAction
 
 if TYPE_CHECKING:  # imported only for a site with a `notify` section
     from gateway.features.alarms.notifications.config import Recipient
@@ -41,6 +43,9 @@ class TagAlarms(msgspec.Struct, frozen=True, kw_only=True):
     """The alarms of a tag: its limits from the highest to the lowest, then the other conditions."""
 
     alarms: tuple[TagAlarmView, ...]
+    # the latest events of the tag's alarms, newest first
+    changes: tuple[AlarmChangeView, ...] = ()
+    actions: tuple[LoggedAction, ...] = ()
 
 
 def tag_alarms(source: str, alarms: Alarms, site: Site, statuses: Sequence[RecipientStatus]) -> TagAlarms:

@@ -52,7 +52,8 @@ async def side_effects(configuration, text):
 
 
 async def removals(_configuration, alarms):
-    return [(item.name, item.removed_while) for item in await alarms.history_since(0) if item.removed_while]
+    changes, _ = await alarms.history_since(0)
+    return [(item.name, item.removed_while) for item in changes if item.removed_while]
 
 
 def test_a_rename_is_announced_and_recorded(tmp_path):

@@ -8,9 +8,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from gateway.api.management.wire import WireRequest
+from gateway.features.alarms.history_views import AlarmChangeView
 from gateway.features.alarms.operating.search import AlarmPage
 from gateway.features.alarms.payloads import AlarmView
-from gateway.features.alarms.routes.history_routes import AlarmChangeView, AlarmHistoryView
+from gateway.features.alarms.routes.history_routes import AlarmHistoryView
 from tests.console.console_in_memory import Answer, Gateway, console, send_request
 from tests.support.virtual_time import run
 

@@ -75,7 +75,7 @@ def test_alarm_is_raised_acknowledged_shelved_and_cleared(
         page.goto("alarms/history")
         return page.locator("tr", has_text="oven/sp:high").count()
 
-    until(lambda: rows() == 3, "most frequent, active, over")  # the rows appear once the history is on disk
+    until(lambda: rows() == 6, "most frequent, raised, three actions, cleared")
 
 
 def test_viewer_sees_alarms_but_has_no_actions(open_page: Callable[..., Any], plant: CountingUnits) -> None:

@@ -66,7 +66,7 @@ def test_alarm_list_matches_the_documented_output() -> None:
         value=96,
         onset_ns=ONSET_NS + 73_201_000_000,
     )
-    seen = msgspec.structs.replace(HIGH, is_acknowledged=True, comment="valve V3 is open", changed_by="anna")
+    seen = msgspec.structs.replace(HIGH, is_acknowledged=True, comment="valve V3 is open", comment_by="anna")
     [text] = blocks("console")
     assert text.splitlines()[1:] == list(
         format_alarms(AlarmList(alarms=(alarm_view(urgent), alarm_view(seen))))

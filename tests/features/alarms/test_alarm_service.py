@@ -241,7 +241,7 @@ def test_operator_actions_over_the_socket_apply_to_one_or_many_alarms(tmp_path: 
         assert (await request(b"PUT", "do=acknowledge&name=tank", who=""))[0] == 403
         assert (await request(b"PUT", "do=shelve&name=tank&why=works"))[0] == 400  # the duration is missing
         code, body = await request(b"PUT", "do=shelve&for=1h&name=tank&why=+")
-        assert (code, b"why: found none, expected a reason" in body) == (400, True)
+        assert (code, b"shelving needs a reason" in body) == (400, True)
         assert (await request(b"PUT", "do=destroy&name=tank"))[0] == 400
         assert (await request(b"PUT", "do=acknowledge"))[0] == 400
         code, body = await request(

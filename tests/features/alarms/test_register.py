@@ -212,8 +212,8 @@ def test_alarm_list_is_sorted_by_priority_then_newest_first() -> None:
 
 def test_shelving_expires_automatically_and_only_silences_the_alarm() -> None:
     rig = RegisterRig(spec())
-    assert "expected at most 1h" in rig.perform(AlarmAction.SHELVE, 1, for_ns=7200 * S)
-    assert "expected at most 1h" in rig.perform(AlarmAction.SHELVE, 1, for_ns=0)
+    assert "at most 1h" in rig.perform(AlarmAction.SHELVE, 1, for_ns=7200 * S)
+    assert "at most 1h" in rig.perform(AlarmAction.SHELVE, 1, for_ns=0)
     assert rig.perform(AlarmAction.SHELVE, 1, for_ns=600 * S) == ""
     rig.set_condition(True, 2)
     assert (rig.state_names(), rig.state().is_active) == (["shelved", "shelved"], True)

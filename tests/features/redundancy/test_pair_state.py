@@ -12,8 +12,10 @@ from gateway.api.management.auth.tokens import Tokens
 from gateway.api.users.store import User, UserStore
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
+from gateway.features.alarms.pair import sharing
 from gateway.features.dashboards.store import FOLDER
 from tests.features.redundancy.rig import SITE, PairRig
+from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulation]
@@ -95,6 +97,42 @@ def test_a_gateway_that_was_down_takes_over_with_the_state_in_the_store(tmp_path
             await rig.switch()
             await asyncio.sleep(2)
             assert (value(rig, 1, "orders/limit"), value(rig, 1, "plc/made")) == (30, 510)
+
+    run(main())
+
+
+@reaches("gateway.features.alarms.pair.sharing.LOG_ENTRIES_MAX")
+def test_both_gateways_have_every_action_in_the_alarm_history(tmp_path, monkeypatch):
+    monkeypatch.setattr(sharing, "LOG_ENTRIES_MAX", 4)
+
+    async def main():
+        async with PairRig(tmp_path, site()) as rig:
+
+            async def history(member):
+                service = rig.ports(member).service(Alarms)
+                return (await rig[member].call(lambda: service.history_since(0))).actions
+
+            rig.registers[2] = 20
+            await asyncio.sleep(2)
+            rig.isolate(2)
+            await act(rig, 1, "comment", text="first")
+            await act(rig, 2, "comment", text="meanwhile")
+            await act(rig, 1, "comment", text="second")
+            await act(rig, 1, "shelve", for_ns=3600 * 10**9)
+            await act(rig, 1, "unshelve")
+            rig.heal()
+            await asyncio.sleep(15)
+            actions = await history(1)
+            assert len(actions) == 5
+            assert set(await history(2)) == set(actions)
+            assert alarm(rig, 2).shelved_until_ns is None
+
+            await rig[2].stop()
+            for text in "abcde":
+                await act(rig, 1, "comment", text=text)
+            await rig[2].start()
+            await asyncio.sleep(8)
+            assert [action.comment for action in (await history(2))[5:]] == list("bcde")
 
     run(main())
 

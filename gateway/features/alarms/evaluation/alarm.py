@@ -181,9 +181,12 @@ class Alarm:
         )
 
     def wait_for_value(self) -> None:
-        """Mark the value as not yet read, so it is unknown whether the condition holds."""
+        """Mark the value as not yet read, so it is unknown whether the condition holds.
+
+        A fault that has cleared keeps its quality, because its source need not report it again.
+        """
         self.reading = Reading(quality=BAD | NOT_YET_READ)
-        if self.is_listed:
+        if self.is_listed and (self.spec.check is not None or self.state.is_active):
             self.state = msgspec.structs.replace(self.state, quality=self.reading.quality)
 
     def published_state(self) -> AlarmState:

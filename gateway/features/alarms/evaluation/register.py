@@ -133,7 +133,7 @@ class AlarmRegister:
         if reading.quality and alarm.spec.is_undecided(reading, holds=holds):
             self.mark_bad_value(alarm, msgspec.structs.replace(reading, is_undecided=True), now)
             return
-        was_undecided, alarm.reading = alarm.reading.is_undecided, reading
+        previous, alarm.reading = alarm.reading, reading
         is_active = alarm.state.is_active
         if holds is is_active:
             alarm.delay_started_ns = None
@@ -152,8 +152,9 @@ class AlarmRegister:
                 self._toggle(alarm, now)
                 return
             self._schedule(alarm, alarm.delay_started_ns + delay_ns)
-        is_outdated = was_undecided and alarm.state.quality != reading.quality
-        if (alarm.state.quality & BAD or is_outdated) and alarm.is_listed:
+        is_outdated = previous.is_undecided and alarm.state.quality != reading.quality
+        is_first = previous.quality == BAD | NOT_YET_READ
+        if (alarm.state.quality & BAD or is_outdated or is_first) and alarm.is_listed:
             self._set_quality(alarm, reading.quality, now)
 
     def raise_late(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
@@ -207,7 +208,7 @@ class AlarmRegister:
         state, facts = alarm.state, _facts_of(alarm.reading)
         if not state.is_silenced_by_operator and alarm is not self._flood_alarm:
             self.flood.add(now.monotonic_ns)
-            facts |= {"comment": "", "changed_by": ""}
+            facts |= {"comment": "", "comment_by": "", "changed_by": ""}
         state = self.propose_state(
             alarm,
             now,

@@ -27,18 +27,15 @@ def rejection_reason(request: Request, state: AlarmState, *, shelve_max_ns: int)
     """Return the reason for rejecting the request, or an empty string if it is allowed."""
     action, name = request.action, state.name
     if len(request.comment) > COMMENT_CHARACTERS_MAX:
-        return (
-            f"found a comment of {len(request.comment)} characters, expected at most {COMMENT_CHARACTERS_MAX}"
-        )
+        return f"a comment can have at most {COMMENT_CHARACTERS_MAX} characters, not {len(request.comment)}"
     if request.sequence is not None and state.onset_sequence > request.sequence:
         return f"{name} has become active again in the meantime"
     if action is AlarmAction.COMMENT:
-        return "" if request.comment else "found no comment, expected a non-empty text"
+        return "" if request.comment else "the comment is empty"
     if action is AlarmAction.SHELVE:
         if 0 < request.for_ns <= shelve_max_ns:
             return ""
-        duration = duration_text(request.for_ns) if request.for_ns > 0 else "no duration"
-        return f"found {duration}, expected at most {duration_text(shelve_max_ns)} (`alarms: shelve_max`)"
+        return f"shelving needs a duration of at most {duration_text(shelve_max_ns)} on this gateway"
     return _rejection_for_state(action, state)
 
 
@@ -71,5 +68,5 @@ def state_changes(request: Request, now_ns: int) -> dict[str, Any]:
         AlarmAction.OUT_OF_SERVICE: {"is_out_of_service": True},
         AlarmAction.IN_SERVICE: {"is_out_of_service": False},
     }
-    comment = {"comment": request.comment} if request.comment else {}
+    comment = {"comment": request.comment, "comment_by": request.by} if request.comment else {}
     return {**by_action[request.action], **comment, "changed_by": request.by}

@@ -18,19 +18,11 @@ from gateway.core.tasks import RunInThread
 from gateway.features.alarms.evaluation.alarm import Alarm, ClockReading
 from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.operating.actions import Request, rejection_reason, state_changes
-from gateway.features.alarms.saving.storage import AlarmAuditRecord, AlarmStorage, SavedAlarms
+from gateway.features.alarms.saving.action_log import VERBS, AlarmAuditRecord
+from gateway.features.alarms.saving.storage import AlarmStorage, SavedAlarms
 from gateway.pipeline.translate.payload import rfc3339
 
 CHUNK: Final = 1000  # changes that are applied in one iteration of the event loop
-AUDIT_VERBS: Final = {
-    AlarmAction.ACKNOWLEDGE: "acknowledged",
-    AlarmAction.CONFIRM: "confirmed",
-    AlarmAction.COMMENT: "commented",
-    AlarmAction.SHELVE: "shelved",
-    AlarmAction.UNSHELVE: "unshelved",
-    AlarmAction.OUT_OF_SERVICE: "taken out of service",
-    AlarmAction.IN_SERVICE: "returned to service",
-}
 
 
 class OperatorActions:
@@ -85,7 +77,7 @@ class OperatorActions:
             now = self._now()
             new = state_changes(request, now.wall_ns)
             proposed = [self.register.propose_state(alarm, now, **new) for alarm, _ in accepted]
-            lines = [_audit_record(request, state, now) for state in proposed]
+            lines = [audit_record(request, state.name, now.wall_ns) for state in proposed]
             try:
                 await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
             except StorageError as error:
@@ -109,10 +101,12 @@ class OperatorActions:
         self.register.accept(state, now)
         self._on_applied()
 
-    async def record(self, actions: Iterable[tuple[Request, AlarmState]]) -> None:
-        """Audit and save the actions that `update` has applied. Hold `write_lock`. Raises `StorageError`."""
-        lines = [_audit_record(request, state, self._now()) for request, state in actions]
-        await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(())))
+    async def record(self, lines: Sequence[AlarmAuditRecord]) -> None:
+        """Save what `update` has applied, and the partner's records.
+
+        Hold `write_lock`. Raises `StorageError`.
+        """
+        await self._run_in_thread(partial(self._storage.save_partner_actions, lines, self._saved(())))
 
     def _accept(self, request: Request, alarm: Alarm, before: AlarmState, state: AlarmState) -> str:
         """Apply an action that has been saved, and return the rejection reason, if any.
@@ -134,13 +128,14 @@ class OperatorActions:
         return reason
 
 
-def _audit_record(request: Request, state: AlarmState, now: ClockReading) -> AlarmAuditRecord:
-    until_ns = state.shelved_until_ns if request.action is AlarmAction.SHELVE else None
+def audit_record(request: Request, name: str, wall_ns: int) -> AlarmAuditRecord:
+    """Return the record of a request that was applied to the alarm `name` at `wall_ns`."""
+    is_shelve = request.action is AlarmAction.SHELVE
     return AlarmAuditRecord(
-        time=rfc3339(now.wall_ns) or str(now.wall_ns),
+        time=rfc3339(wall_ns) or str(wall_ns),
         by=request.by,
-        alarm=state.name,
-        did=AUDIT_VERBS[request.action],
+        alarm=name,
+        did=VERBS[request.action],
         comment=request.comment,
-        until="" if until_ns is None else rfc3339(until_ns) or "",
+        until=(is_shelve and rfc3339(wall_ns + request.for_ns)) or "",
     )

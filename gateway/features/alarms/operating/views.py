@@ -142,7 +142,7 @@ class AlarmViews:
 
     def _no_match_reason(self, request: Request, text: str, matching: Sequence[Alarm]) -> str:
         if not matching:
-            return f"there is no alarm {text}: `gateway alarms` lists them"
+            return f"there is no alarm {text}"
         return "; ".join(
             dict.fromkeys(self._requests.rejection_reason(request, alarm) for alarm in matching[:3])
         )

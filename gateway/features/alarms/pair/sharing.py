@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -21,7 +22,7 @@ from gateway.core.quality import BAD
 from gateway.features.alarms.evaluation.alarm import Alarm, NoData
 from gateway.features.alarms.evaluation.register import UNSHELVED
 from gateway.features.alarms.operating.actions import Request, state_changes
-from gateway.features.alarms.operating.operator_actions import CHUNK
+from gateway.features.alarms.operating.operator_actions import CHUNK, audit_record
 from gateway.features.alarms.pair.pending_ends import PendingEnds
 from gateway.features.alarms.publishing.restatement import PER_SECOND, AbsentFault
 from gateway.features.alarms.saving.pair_state import End, Run
@@ -35,17 +36,25 @@ _UNDOES: Final = {
 }
 _OF_ACTIVATION: Final = frozenset({AlarmAction.ACKNOWLEDGE, AlarmAction.CONFIRM, AlarmAction.COMMENT})
 _JOINING_ROUNDS: Final = 3
+# Limit (Cluster): Alarm actions that a pair keeps for the history of a gateway that is out of contact.
+# Beyond: The oldest are only in the other gateway's history. A bulk action counts once for each 20 alarms.
+LOG_ENTRIES_MAX: Final = 1000
+_NAMES_PER_ENTRY: Final = 20
 _HANDLING: Final = ("is_acknowledged", "is_confirmed")
 _CONDITION: Final = ("is_active", "is_latched", "onset_ns", "value", "onset_value", "source_time_ns")
 
 
 class Action(msgspec.Struct, frozen=True):
-    """An operator's last action of one kind on an alarm."""
+    """An operator's last action of one kind on an alarm, or without `alarm` an entry for the history.
+
+    The two are separate because a later action replaces the state of an earlier one, but not its record.
+    """
 
     alarm: str
     request: Request
     wall_ns: int
     was_active: bool
+    logged: tuple[str, ...] | None = None  # the alarms whose history gets it; by default `alarm`
 
     def effect(self, state: AlarmState, now_ns: int) -> dict[str, Any]:
         """Return the fields that it changes on the other gateway, where it may arrive much later."""
@@ -108,19 +117,27 @@ class SharedAlarms:
     def _service(self) -> AlarmService | None:
         if (service := self._ports.service(AlarmService, running_only=False)) is None:
             return None
-        service.actions.share = self._share
+        service.actions.share = partial(self._share, service)
         self._ends.attach(service)
         self._ends.published_upto = self._ends.published_upto or _sequence(service)
         return service
 
-    async def _share(self, request: Request, states: Sequence[AlarmState]) -> None:
+    async def _share(self, service: AlarmService, request: Request, states: Sequence[AlarmState]) -> None:
         kind = _UNDOES.get(request.action, request.action).name
         entries = {
             f"{kind} {state.name}": msgspec.json.encode(
-                Action(state.name, request, state.changed_ns, state.is_active)
+                Action(state.name, request, state.changed_ns, state.is_active, logged=())
             )
             for state in states
         }
+        pair = self._ports.site().pair
+        for start in range(0, len(states), _NAMES_PER_ENTRY):
+            names = tuple(state.name for state in states[start : start + _NAMES_PER_ENTRY])
+            entry = Action("", request, states[start].changed_ns, was_active=False, logged=names)
+            key = f"LOG {pair.member if pair else 0} {service.pair_state.logged % LOG_ENTRIES_MAX}"
+            entries[key] = msgspec.json.encode(entry)
+            service.pair_state.logged += 1
+        service.save_later()
         self._unlisted |= entries
         if reason := await self._confirm(entries):
             _log.warning("an alarm action may reach the partner only later", extra={"reason": reason})
@@ -138,21 +155,22 @@ class SharedAlarms:
             return ()
         actions, now_ns = service.actions, self._ports.clock.wall_ns()
         received = {key: msgspec.json.decode(new, type=Action) for key, (_, new) in changes.items() if new}
-        done, applied = [], []
+        done, lines, has_changed = [], [], False
         async with actions.write_lock:
             for key, action in sorted(received.items(), key=lambda item: item[1].wall_ns):
                 alarm = actions.register.find(action.alarm)
-                if key in self._unlisted or (alarm is None and action.is_lasting(now_ns)):
+                if key in self._unlisted or (action.alarm and alarm is None and action.is_lasting(now_ns)):
                     continue
                 done.append(key)
                 if alarm is not None and (effect := action.effect(alarm.state, now_ns)):
                     actions.update(alarm, effect)
-                    if effect is not UNSHELVED:
-                        applied.append((action.request, alarm.state))
+                    has_changed = True
+                names = (action.alarm,) if action.logged is None else action.logged
+                lines += [audit_record(action.request, name, action.wall_ns) for name in names]
                 if len(done) % CHUNK == 0:
                     await asyncio.sleep(0)
-            if applied:
-                await actions.record(applied)
+            if has_changed or lines:
+                await actions.record(lines)
         return done
 
     def _restate_at_takeover(self) -> None:
@@ -269,6 +287,7 @@ def _differences(alarm: Alarm, active: AlarmState) -> dict[str, Any]:
     if changes:
         changes |= {
             "comment": active.comment,
+            "comment_by": active.comment_by,
             "changed_by": active.changed_by,
             "quality": alarm.reading.quality,
         }

@@ -46,7 +46,8 @@ class Restatement:
         """Queue `normal` for the alarms that ended just before a crash, and that this run does not have."""
         for state in {state.name: state for state in states}.values():
             if self._register.find(state.name) is None:
-                final = replace(self._register.final_state(state, now), comment=state.comment)
+                final = self._register.final_state(state, now)
+                final = replace(final, comment=state.comment, comment_by=state.comment_by)
                 self._events.add(final, replace(state, is_active=True))
 
     def publish_absent(self, spec: AlarmSpec, now: ClockReading) -> None:

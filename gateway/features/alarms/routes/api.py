@@ -24,6 +24,7 @@ from gateway.api.handlers import (
     list_fallback_error,
     not_served,
 )
+from gateway.api.management.tags.catalogue import machine_zone
 from gateway.api.ports import Ports
 from gateway.api.query_types import about
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
@@ -92,6 +93,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         alarms=partial(configured_service, ports, "alarms", _AlarmService),
         notifying=partial(ports.service, Notifier, running_only=False),
         clock=ports.clock,
+        zone=lambda: ports.site().time_zone or machine_zone(),
     )
     lists = AlarmListRoutes(
         alarms=partial(configured_service, ports, "alarms", SearchableAlarms),

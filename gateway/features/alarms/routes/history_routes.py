@@ -2,36 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Protocol
+from collections.abc import Callable, Sequence
+from typing import Annotated, Final, Protocol
+from zoneinfo import ZoneInfo
 
 import msgspec
 
+from gateway.api.query_types import about
 from gateway.api.request import ApiError, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.role import Role
+from gateway.features.alarms.history_views import EVENTS_MAX, AlarmChangeView, change_view, history_table
 from gateway.features.alarms.payloads import AlarmCounts, NotificationWarnings, RecipientStatus
+from gateway.features.alarms.saving.action_log import LoggedAction
+from gateway.features.alarms.saving.history import AlarmLog
 
 TEN_MINUTES_MS: Final = 600_000
-CHANGES_MAX: Final = 1000  # per response; the newest are returned
 FREQUENT_ALARMS_MAX: Final = 10
-
-
-class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
-    """A history record of an alarm being raised or clearing."""
-
-    time_ms: int
-    name: str
-    active: bool
-    priority: str
-    text: str
-    value: bool | int | float | str | None
-    unit: str
-    removed_while: str = ""  # the last state of an alarm that was removed from the configuration
 
 
 class FrequentAlarm(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,7 +34,7 @@ class FrequentAlarm(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlarmHistoryView(msgspec.Struct, frozen=True, kw_only=True):
-    """The alarm history of a period, with statistics. Changes are listed newest first."""
+    """The alarm history of a period, with statistics. Changes and actions are listed newest first."""
 
     hours: float
     count: int  # number of alarms raised in the period
@@ -51,6 +42,7 @@ class AlarmHistoryView(msgspec.Struct, frozen=True, kw_only=True):
     last_ten_minutes: int  # number of alarms raised in the last ten minutes
     frequent: tuple[FrequentAlarm, ...]
     changes: tuple[AlarmChangeView, ...]
+    actions: tuple[LoggedAction, ...] = ()
 
 
 class HornView(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,26 +54,14 @@ class HornView(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Asked(msgspec.Struct, frozen=True, kw_only=True):
     hours: float = 24.0
-
-
-class _Change(Protocol):
-    """The fields of an alarm history record."""
-
-    time_ms: int
-    name: str
-    active: bool
-    priority: int
-    text: str
-    value: bool | int | float | str | None
-    unit: str
-    removed_while: str
+    source: Annotated[str, about("Only the alarms of this tag, device or link: a name up to its colon.")] = ""
 
 
 class AlarmRecords(Protocol):
     """The part of the alarm service that provides history and counts."""
 
-    async def history_since(self, since_ms: int) -> Sequence[_Change]:
-        """Return every alarm change since `since_ms`, oldest first."""
+    async def history_since(self, since_ms: int, *, source: str = "", newest: int | None = None) -> AlarmLog:
+        """Return the events since `since_ms`."""
         ...
 
     def status(self) -> object:
@@ -117,7 +97,10 @@ class AlarmRoutes:
         alarms: Callable[[], AlarmRecords | None],
         notifying: Callable[[], Notifier | None],
         clock: Clock,
+        zone: Callable[[], str],
     ) -> None:
+        """`zone` returns the time zone for the CSV export."""
+        self._zone: Final = zone
         self._alarms: Final = alarms
         self._notifying: Final = notifying
         self._clock: Final = clock
@@ -133,6 +116,14 @@ class AlarmRoutes:
                 summary="Get the alarm history and the most frequent alarms.",
                 query=_Asked,
                 gives=AlarmHistoryView,
+            ),
+            Route(
+                method="GET",
+                path="/alarms/history.csv",
+                role=Role.VIEWER,
+                handle=self._table,
+                summary="Export the alarm history as CSV, with operator actions and without a row limit.",
+                query=_Asked,
             ),
             Route(
                 method="GET",
@@ -169,14 +160,26 @@ class AlarmRoutes:
             ),
         )
 
-    async def _history(self, request: Request) -> Response:
-        hours = request.fields(_Asked).hours
+    async def _read(self, query: _Asked) -> AlarmLog:
+        hours = query.hours
         if not 0 < hours <= 24 * 366:
             raise ApiError(400, f"hours: found {hours:g}, expected more than 0, and at most 8784 (a year)")
         alarms = self._alarms()
         since_ms = self._clock.wall_ns() // 1_000_000 - int(hours * 3_600_000)
-        changes = () if alarms is None else await alarms.history_since(since_ms)
-        return json_response(summarise_history(changes, hours, now_ms=self._clock.wall_ns() // 1_000_000))
+        return (
+            AlarmLog([], []) if alarms is None else await alarms.history_since(since_ms, source=query.source)
+        )
+
+    async def _history(self, request: Request) -> Response:
+        query = request.fields(_Asked)
+        log = await self._read(query)
+        return json_response(summarise_history(log, query.hours, now_ms=self._clock.wall_ns() // 1_000_000))
+
+    async def _table(self, request: Request) -> Response:
+        log = await self._read(request.fields(_Asked))
+        table = await asyncio.to_thread(history_table, log, ZoneInfo(self._zone()))
+        headers = (("Content-Disposition", 'attachment; filename="alarm-history.csv"'),)
+        return Response(200, table, "text/csv; charset=utf-8", headers)
 
     async def _horn(self, request: Request) -> Response:
         alarms = self._alarms()
@@ -210,12 +213,9 @@ class AlarmRoutes:
         return Response(204, b"")
 
 
-def summarise_history(changes: Iterable[_Change], hours: float, *, now_ms: int) -> AlarmHistoryView:
-    """Summarise alarm changes: counts, the busiest ten minutes, the most frequent alarms and the newest
-    changes.
-    """
-    changes = list(changes)
-    onsets = [onset for onset in changes if onset.active]
+def summarise_history(log: AlarmLog, hours: float, *, now_ms: int) -> AlarmHistoryView:
+    """Return the counts, the busiest ten minutes, the most frequent alarms and the newest events."""
+    onsets = [onset for onset in log.changes if onset.active]
     texts = {onset.name: onset.text for onset in onsets}
     counts = Counter(onset.name for onset in onsets)
     return AlarmHistoryView(
@@ -229,21 +229,8 @@ def summarise_history(changes: Iterable[_Change], hours: float, *, now_ms: int) 
                 for name, count in counts.most_common(FREQUENT_ALARMS_MAX)
             ]
         ),
-        changes=tuple(
-            [
-                AlarmChangeView(
-                    time_ms=change.time_ms,
-                    name=change.name,
-                    active=change.active,
-                    priority=AlarmPriority(change.priority).name.lower(),
-                    text=change.text,
-                    value=change.value,
-                    unit=change.unit,
-                    removed_while=change.removed_while,
-                )
-                for change in reversed(changes[-CHANGES_MAX:])
-            ]
-        ),
+        changes=tuple(map(change_view, reversed(log.changes[-EVENTS_MAX:]))),
+        actions=tuple(reversed(log.actions[-EVENTS_MAX:])),
     )
 
 

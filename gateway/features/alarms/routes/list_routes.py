@@ -17,6 +17,7 @@ from gateway.config.site import Site
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
 from gateway.features.alarms.enabled import lacks_connection_alarms
+from gateway.features.alarms.history_views import TAG_EVENTS_MAX, change_view
 from gateway.features.alarms.operating.search import (
     AcknowledgeAll,
     Acknowledged,
@@ -24,11 +25,11 @@ from gateway.features.alarms.operating.search import (
     AlarmQuery,
     AlarmSearch,
 )
-from gateway.features.alarms.routes.history_routes import Notifier
+from gateway.features.alarms.routes.history_routes import AlarmRecords, Notifier
 from gateway.features.alarms.tag_alarms import TagAlarms, tag_alarms
 
 
-class SearchableAlarms(Alarms, Protocol):
+class SearchableAlarms(Alarms, AlarmRecords, Protocol):
     """The interface of the `alarms` service that these routes use."""
 
     def search(self) -> AlarmSearch:
@@ -79,7 +80,7 @@ class AlarmListRoutes:
                 path="/alarms/tags/{device}/{tag}",
                 role=Role.VIEWER,
                 handle=self._of_tag,
-                summary="List the configured alarms of a tag, with their limits, states and recipients.",
+                summary="List the configured alarms of a tag, with their states, recipients and events.",
                 gives=TagAlarms,
             ),
         )
@@ -107,4 +108,10 @@ class AlarmListRoutes:
             return json_response(TagAlarms(alarms=()))
         source = "{device}/{tag}".format_map(request.variables)
         statuses = () if notifying is None else notifying.recipients()
-        return json_response(tag_alarms(source, alarms, self._site(), statuses))
+        result = tag_alarms(source, alarms, self._site(), statuses)
+        if result.alarms:
+            changes, actions = await alarms.history_since(0, source=source, newest=TAG_EVENTS_MAX)
+            result = msgspec.structs.replace(
+                result, changes=tuple(map(change_view, reversed(changes))), actions=tuple(reversed(actions))
+            )
+        return json_response(result)

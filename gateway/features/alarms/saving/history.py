@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -16,6 +16,7 @@ from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.errors import StorageError
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
+from gateway.features.alarms.saving.action_log import STEM, LoggedAction, lines_about, logged_actions
 
 _log = logging.getLogger("gateway.alarms")
 
@@ -42,18 +43,24 @@ class AlarmChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     removed_while: str = ""  # the last state of an alarm that was removed from the configuration
 
 
+class AlarmLog(NamedTuple):
+    """The events of a period, oldest first."""
+
+    changes: list[AlarmChange]
+    actions: list[LoggedAction]
+
+
 class AlarmHistory:
-    """Writes and reads the `audit/alarm-history-*` files.
+    """Writes the `audit/alarm-history-*` files, and reads them together with the operator actions.
 
     Writes are not synced, because a power cut loses only history records here, not commands.
     """
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._filesystem: Final = filesystem
-        self._directory: Final = state / "audit"
         self._waiting: Final[deque[AlarmChange]] = deque()
         self._dropped = 0
-        self._series: Final = Series(filesystem, self._directory, _STEM)
+        self._series: Final = Series(filesystem, state / "audit", "alarm-history")
+        self._audit: Final = Series(filesystem, state / "audit", STEM)  # only read
 
     def add(self, state: AlarmState, *, removed_while: str = "") -> None:
         """Queue a record for an alarm that has been raised, has cleared or has been removed."""
@@ -91,19 +98,15 @@ class AlarmHistory:
         except StorageError as error:
             _log.warning("cannot write alarm changes to the alarm history", extra={"reason": str(error)})
 
-    def read(self, since_ms: int) -> Iterator[AlarmChange]:
-        """Yield the changes since `since_ms`, oldest first. Blocks. Raises `StorageError`."""
+    def read(self, since_ms: int, source: str = "", newest: int | None = None) -> AlarmLog:
+        """Return the events since `since_ms`. Blocks. Raises `StorageError`.
+
+        With a `source`, only those of its alarms. `newest` limits the number of changes and of actions.
+        """
         self.write()
-        with closing(Series(self._filesystem, self._directory, _STEM)) as series:
-            lines, _ = series.open()
-        decode = msgspec.json.Decoder(AlarmChange).decode
-        for line in lines:
-            try:
-                change = decode(line)
-            except msgspec.MsgspecError:  # truncated by a power cut
-                continue
-            if change.time_ms >= since_ms:
-                yield change
+        changes = islice(_changes(lines_about(self._series.contents(), source), since_ms), newest)
+        actions = logged_actions(lines_about(self._audit.contents(), source), since_ms)
+        return AlarmLog(list(changes)[::-1], actions if newest is None else actions[-newest:])
 
     def level(self) -> QueueLevel:
         """Return the queue's depth, limit and drop count."""
@@ -115,4 +118,12 @@ class AlarmHistory:
         self._series.close()
 
 
-_STEM: Final = "alarm-history"
+def _changes(lines: Iterable[bytes], since_ms: int) -> Iterator[AlarmChange]:
+    decode = msgspec.json.Decoder(AlarmChange).decode
+    for line in lines:
+        try:
+            change = decode(line)
+        except msgspec.MsgspecError:  # truncated by a power cut
+            continue
+        if change.time_ms >= since_ms:
+            yield change

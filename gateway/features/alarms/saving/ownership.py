@@ -24,6 +24,7 @@ _IN_SERVICE: Final[Mapping[str, Any]] = {
     **UNSHELVED,
     "is_out_of_service": False,
     "comment": "",
+    "comment_by": "",
     "changed_by": "",
 }
 

@@ -29,7 +29,8 @@ class PairState(msgspec.Struct, omit_defaults=True):
 
     ends: dict[str, End] = {}
     partner: Run | None = None
+    logged: int = 0  # the number of log entries that this gateway has shared
 
     def to_saved(self) -> PairState | None:
         """Return a copy, or None if there is nothing to save."""
-        return PairState(dict(self.ends), self.partner) if self.ends or self.partner else None
+        return None if self == PairState() else PairState(dict(self.ends), self.partner, self.logged)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +18,7 @@ from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.alarms.evaluation.reported import SavedFault
+from gateway.features.alarms.saving.action_log import STEM, AlarmAuditRecord
 from gateway.features.alarms.saving.pair_state import PairState
 
 FILE: Final = "alarms"
@@ -73,23 +74,12 @@ def is_last_published(saved: SavedAlarms, epoch: int, now_ns: int) -> bool:
     return bool(informed_receivers(saved, epoch)) and 0 <= now_ns - saved.stopped_ns <= _RESTART_NS_MAX
 
 
-class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The audit record of one operator action on one alarm, stored as a line of JSON in `audit/alarms-*`."""
-
-    time: str
-    by: str
-    alarm: str
-    did: str
-    comment: str = ""
-    until: str = ""  # end of shelving
-
-
 class AlarmStorage:
     """The alarms file and the alarm audit log in the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         self._file: Final = AtomicFile(filesystem, state / FILE)
-        self._audit: Final = Series(filesystem, state / "audit", "alarms")
+        self._audit: Final = Series(filesystem, state / "audit", STEM)
 
     def read(self) -> SavedAlarms:
         """Return the last saved alarms. Raises `StorageError`."""
@@ -111,11 +101,14 @@ class AlarmStorage:
         try:
             self.save(saved)
         except StorageError:
-            undone = [
-                msgspec.structs.replace(line, did=f"not {line.did}: it could not be saved") for line in lines
-            ]
-            self._audit.write(*undone, sync=True)
+            self._audit.write(*[line.revocation() for line in lines], sync=True)
             raise
+
+    def save_partner_actions(self, lines: Sequence[AlarmAuditRecord], saved: SavedAlarms) -> None:
+        """Save the states, then the records of actions that are in effect already. Raises `StorageError`."""
+        self.save(saved)
+        if lines:
+            self._audit.write(*lines, sync=True)
 
     def close(self) -> None:
         """Close the audit file."""

@@ -9,16 +9,18 @@ const dialog = document.getElementById("act");
 const form = dialog?.querySelector("form");
 let chosen; // { name, sequence } of the alarm in the dialog
 
+const FAILURES = { unshelve: "Cannot unshelve", "out-of-service": "Cannot remove from service", "in-service": "Cannot return to service" };
+
 const alarmOf = (row) => ({ name: row.dataset.alarm, sequence: Number(row.dataset.sequence) });
 const refresh = () => document.body.dispatchEvent(new Event("alarms"));
 
-/** Applies an action and returns the error, if any. The gateway does not acknowledge an alarm that was raised again since it was shown. */
+/** Applies an action and returns the error, if any. The gateway does not acknowledge or confirm an alarm that was raised again since it was shown. */
 async function act({ name, sequence }, request) {
   try {
-    await api("PUT", "alarms", { ...request, name: [name], ...(request.do === "acknowledge" ? { sequence } : {}) });
+    await api("PUT", "alarms", { ...request, name: [name], ...(["acknowledge", "confirm"].includes(request.do) ? { sequence } : {}) });
     return "";
   } catch (error) {
-    return `${name}: ${error.message}`;
+    return `${FAILURES[request.do] ?? `Cannot ${request.do}`}: ${error.message}.`;
   } finally {
     refresh();
   }
@@ -35,7 +37,7 @@ const countText = (count) => `${count.toLocaleString("en")} ${count === 1 ? "ala
 
 /** Acknowledges the alarms of the list that is shown. The button carries that list's filter and sequence number. */
 async function acknowledgeAll(button) {
-  button.disabled = true;
+  button.ariaDisabled = "true";
   try {
     const { acknowledged, newer, refused } = await api("POST", "alarms/acknowledge", JSON.parse(button.dataset.request));
     const sentences = [`Acknowledged ${countText(acknowledged)}.`, newer ? `Not acknowledged: ${countText(newer)} that appeared in the meantime.` : "", refused.join("; ")];
@@ -47,12 +49,13 @@ async function acknowledgeAll(button) {
 }
 
 document.addEventListener("click", async ({ target }) => {
+  if (target.ariaDisabled) return; // until the list is reloaded; `disabled` would lose the keyboard focus
   if (target.id === "acknowledge-all") acknowledgeAll(target);
   const button = target.closest("[data-do]");
   if (!button) return;
   const alarm = alarmOf(button.closest(".alarm"));
   if (button.dataset.do !== "more") {
-    button.disabled = true;
+    button.ariaDisabled = "true";
     showMessage(await act(alarm, { do: button.dataset.do }));
     return;
   }
@@ -60,6 +63,9 @@ document.addEventListener("click", async ({ target }) => {
   document.getElementById("act-title").textContent = chosen.name;
   document.getElementById("act-fault").hidden = true;
   form.reset();
+  const { next } = button.closest(".alarm").dataset;
+  for (const option of form.elements.do.options) option.disabled = ["acknowledge", "confirm"].includes(option.value) && option.value !== next;
+  form.elements.do.value = next === "acknowledge" ? next : "comment";
   updateFields();
   dialog.showModal();
 });
@@ -72,7 +78,7 @@ const updateFields = () => {
   const isShelve = form.elements.do.value === "shelve";
   document.getElementById("act-for").hidden = !isShelve;
   document.getElementById("act-why").textContent = isShelve ? "Reason" : "Comment";
-  form.elements.why.required = isShelve;
+  form.elements.why.required = isShelve || form.elements.do.value === "comment";
 };
 form?.elements.do.addEventListener("change", updateFields);
 form?.addEventListener("submit", async (event) => {
@@ -87,6 +93,8 @@ form?.addEventListener("submit", async (event) => {
   errorNotice.hidden = !error;
   if (!error) dialog.close();
 });
+// A reload may have replaced the button that opened the dialog.
+dialog?.addEventListener("close", () => document.querySelector(`[data-alarm="${CSS.escape(chosen.name)}"] .actions :last-child`)?.focus());
 guard(() => Boolean(dialog?.open));
 
 // Reload the visible page of the list when the counts change.

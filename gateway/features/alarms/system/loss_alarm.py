@@ -65,7 +65,8 @@ class LossAlarm:
         self._must_retry = False
         try:
             if state.is_acknowledged:
-                await self._losses.acknowledge(by=state.changed_by, why=state.comment, shown=self._shown)
+                why = state.comment if state.comment_by == state.changed_by else ""
+                await self._losses.acknowledge(by=state.changed_by, why=why, shown=self._shown)
             elif self._shown and (by := self._losses.acknowledged_by):
                 rejection = await alarms.acknowledge(state.name, by=by)
                 self._must_retry = bool(rejection) and state.is_active

@@ -54,7 +54,7 @@ class LossList:
         """Acknowledge the losses, and reject any other request."""
         state = self._state
         unknown = tuple(
-            f"there is no alarm {text}: `gateway alarms` lists them"
+            f"there is no alarm {text}"
             for text in request.names
             if not glob(text).fullmatch(state.name if ":" in text else state.source)
         )
@@ -71,6 +71,7 @@ class LossList:
                 is_acknowledged=True,
                 changed_by=request.by,
                 comment=request.why,
+                comment_by=request.by if request.why else "",
                 changed_ns=self._now_ns,
                 sequence=state.sequence + 1,
             )

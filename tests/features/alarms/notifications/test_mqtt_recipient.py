@@ -115,7 +115,9 @@ def test_send_test_in_the_console_reports_the_outcome(tmp_path: Path) -> None:
         plant = MqttNotificationRig(tmp_path)
         await plant.service.start(site(tmp_path))
         router = Router(
-            AlarmRoutes(alarms=lambda: None, notifying=lambda: plant.service, clock=SystemClock()).routes()
+            AlarmRoutes(
+                alarms=lambda: None, notifying=lambda: plant.service, clock=SystemClock(), zone=lambda: "UTC"
+            ).routes()
         )
 
         async def send(method, path):

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from gateway.features.alarms.routes.history_routes import summarise_history
+from gateway.features.alarms.saving.history import AlarmChange, AlarmLog
 
 MINUTE = 60_000
 
 
 def onset(minute: float, name: str = "tank/level:high", **fields: Any) -> Any:
     defaults = {"active": True, "priority": 2, "text": "Too full", "value": 91, "unit": "%"}
-    return SimpleNamespace(
-        time_ms=int(minute * MINUTE), name=name, removed_while="", **{**defaults, **fields}
-    )
+    return AlarmChange(time_ms=int(minute * MINUTE), name=name, removed_while="", **{**defaults, **fields})
 
 
 @pytest.mark.parametrize(
@@ -29,12 +27,12 @@ def onset(minute: float, name: str = "tank/level:high", **fields: Any) -> Any:
     ],
 )
 def test_peak_alarm_count_uses_a_sliding_ten_minute_window(minutes: list[float], most: int) -> None:
-    assert summarise_history(map(onset, minutes), 24, now_ms=0).most_in_ten_minutes == most
+    assert summarise_history(AlarmLog([*map(onset, minutes)], []), 24, now_ms=0).most_in_ten_minutes == most
 
 
 def test_summary_sorts_alarms_by_frequency_and_changes_newest_first() -> None:
     changes = [onset(1), onset(2, active=False), onset(3, "pump:silent"), onset(4)]
-    summary = summarise_history(changes, 24, now_ms=13 * MINUTE)
+    summary = summarise_history(AlarmLog(changes, []), 24, now_ms=13 * MINUTE)
     assert summary.last_ten_minutes == 1
     assert [(alarm.name, alarm.count) for alarm in summary.frequent] == [
         ("tank/level:high", 2),
