@@ -6,6 +6,8 @@ import ast
 from collections.abc import Iterable
 from typing import Final
 
+from msgspec.structs import replace
+
 from gateway.core.aggregates.time_spans import GapEffect
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan, VirtualPoint
 from gateway.pipeline.plan.calculated.linear_terms import input_name, linear_terms
@@ -77,6 +79,16 @@ class GapEffects:
             case ast.Call(func=ast.Name(id="min" | "max" | "median" | "count")):
                 return _combined(effects)
         return GapEffect.EITHER if any(effects) else GapEffect.NONE
+
+
+def with_lowered_inputs(virtual: VirtualPlan, windows: WindowPlan) -> VirtualPlan:
+    """Return the plan with `VirtualPoint.lowered`."""
+    effect_of, points = GapEffects(virtual, windows).of, list(virtual.points)
+    for number, point in enumerate(points):
+        inputs = enumerate(point.inputs if "prev" in point.names else ())
+        if lowered := tuple([at for at, source in inputs if effect_of(source.tag) is GapEffect.LOWERS]):
+            points[number] = replace(point, lowered=lowered)
+    return replace(virtual, points=tuple(points))
 
 
 def _combined(effects: Iterable[GapEffect]) -> GapEffect:

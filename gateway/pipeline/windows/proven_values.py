@@ -63,7 +63,7 @@ class ProvenValues:
                 if reading is None:
                     continue
                 inputs[source.tag] = reading.value, reading.quality
-                if reading.quality & PARTIAL and source.tag in self._numbers:
+                if source.tag in self._numbers:  # the image may not have its newest result yet
                     needed.add(source.tag)
                     waiting.append(source.tag)
                 elif (proven := self._of_window(image, source.tag, reading.value)) is not None:

@@ -43,10 +43,10 @@ class CalculatedTag:
 
     __slots__ = (
         "_is_arithmetic", "_is_rate", "_last_count", "_scanned_ns", "adds_each_value", "block", "detector",
-        "edges", "events", "follows_changes", "gateway_time_ns", "has_alarm", "has_missed_input",
+        "edges", "events", "follows_changes", "gateway_time_ns", "has_missed_input",
         "has_own_scan", "has_scan", "has_scanned_dt", "held", "index", "is_discrete", "is_only_scanned",
         "is_outdated", "is_simple", "is_stateless", "is_unsettled", "joint", "lacks_events", "memory",
-        "order", "pick", "point", "saved", "slots", "tallied", "unseen",
+        "order", "pick", "point", "saved", "slots", "tallied", "unseen", "uses_bounds", "wait_ns",
     )  # fmt: skip
 
     def __init__(
@@ -62,7 +62,8 @@ class CalculatedTag:
             slots.users[slot].append(self)
         self.joint: JointTags | None = None  # set if it has inputs in several polled layouts
         self.is_only_scanned = False  # nothing but the scans of `joint` triggers it
-        self.events: JointEvents | None = None  # set if it has inputs in several other layouts
+        self.events: JointEvents | None = None  # set if it has several inputs that are not polled
+        self.wait_ns = 0  # as in `events`, for a reload
         # with its own scan class: the values and qualities of its inputs before the instant of `events`
         self.held: tuple[tuple[Value, ...], tuple[Quality, ...]] = (), ()
         self.lacks_events = False  # a crash would lose those of the pending instant
@@ -71,7 +72,7 @@ class CalculatedTag:
         self.has_own_scan = all(with_class)  # only scan classes trigger it
         # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_stateless = not (any(with_class) or point.is_stateful)
-        self.has_alarm: Final = point.alarm is not None
+        self.uses_bounds: Final = point.alarm is not None or point.is_latch  # see `JustifiedAlarms`
         self.tallied: TalliedExpression | None = None
         expression = point.shown.expression
         if self.is_stateless and expression.reduced and point.rule is expression.quality_rule:
@@ -237,11 +238,19 @@ class CalculatedTag:
         is_new, self._scanned_ns = source_ns != self._scanned_ns, source_ns
         return is_new and self._is_rate
 
-    def advance(self, values: tuple[Value, ...], qualities: Sequence[Quality], instant: Instant) -> None:
+    def advance(
+        self,
+        values: tuple[Value, ...],
+        qualities: Sequence[Quality],
+        instant: Instant,
+        proven: Mapping[int, Value] | None,
+    ) -> None:
         """Pass a change of the inputs to an accumulator that waits for its next scan."""
         self.is_outdated = False
         if self.memory is not None:
-            sample = Sample(values, None, instant.received_ns, instant.monotonic_ns, instant.is_change_driven)
+            sample = Sample(
+                values, None, instant.received_ns, instant.monotonic_ns, instant.is_change_driven, proven
+            )
             self.memory.advance(sample, worst_of(qualities))
 
     def interrupt(self, instant: Instant) -> None:

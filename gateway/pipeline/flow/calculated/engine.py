@@ -8,8 +8,8 @@ is calculated once for each instant in which one of its inputs was read, after t
 A tag with inputs in several polled layouts waits for their scans, at most until its shortest period ends.
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
 previous scans, which `JointTags` keeps. An event of a layout that the tag polls ends the wait, but an extra
-read joins it. Likewise, a tag with inputs in several layouts with device times waits for their events of
-the same time (`joint_events.py`), at most 100 ms and until any other reading of its inputs.
+read joins it. Likewise, a tag whose inputs have device times can wait for their other events of the same
+time (`joint_events.py`), at most 1 s and until any other reading of its inputs.
 
 A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
 A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an

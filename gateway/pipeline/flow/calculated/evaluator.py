@@ -11,6 +11,7 @@ from gateway.core.quality import BAD, GOOD, PARTIAL, STALE, UNCERTAIN, Quality, 
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.edges import count_despite_bad_input, inputs_behind, note_unseen_changes
+from gateway.pipeline.flow.calculated.estimates import other_ends
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.justified_alarms import JustifiedAlarms
 from gateway.pipeline.flow.calculated.memory import Sample
@@ -31,6 +32,7 @@ class Evaluator:
         self._slots: Final = slots
         self.is_unsaved = False  # totals cannot be saved, so a restart would set them back
         self.replays: Callable[[Layout], bool] = lambda _: False  # its device sends the events of an outage
+        self.proven_input: Callable[[str, Value], Value] = lambda _name, _value: None  # of an estimate
         self.awaited_ns: Final[dict[int, int]] = {}  # by slot: when it is overdue if unread; monotonic
         self.showing_gaps: Final[set[CalculatedTag]] = set()  # totals whose mark no scan will end
         self.older: Collection[str] = ()  # this and the next are as in `Repeats`
@@ -56,7 +58,7 @@ class Evaluator:
             if slots.has_times:
                 self._set_source_time(tag)
             # Its own inputs do not show what has changed behind a bad one, or behind an unfinished instant.
-            is_hidden = is_waiting or (tag.has_alarm and slots.qualities[tag.index])
+            is_hidden = is_waiting or (tag.uses_bounds and slots.qualities[tag.index])
             if tag.is_outdated or is_hidden or not (tag.is_stateless or tag.skips_unchanged(instant)):
                 tag.is_outdated, before = is_waiting, _NOTHING_HIDDEN
                 if is_waiting:
@@ -68,7 +70,7 @@ class Evaluator:
                     result = self._result(tag, tag.pick(slots.values), tag.pick(slots.qualities), instant)
                 else:
                     result = self._coerce(tag, *tag.tallied.result())
-                if tag.has_alarm and result[1] & BAD:
+                if tag.uses_bounds and result[1] & BAD:
                     self._alarms.set_result(tag, result, before)
                 else:
                     slots.set_result(tag.index, *result)
@@ -86,7 +88,7 @@ class Evaluator:
         values, qualities = zip(*map(before.__getitem__, tag.slots), strict=True)
         self._slots.set_gateway_time(tag.index)
         result = self._result(tag, values, qualities, instant)
-        if tag.has_alarm and result[1] & BAD:
+        if tag.uses_bounds and result[1] & BAD:
             self._alarms.set_result(tag, result, before)
         else:
             self._slots.set_result(tag.index, *result)
@@ -138,7 +140,7 @@ class Evaluator:
         for slot in tag.slots if joint.mixed else ():
             if (inner := joint.mixed.get(slot)) and slot not in slots.hidden and slot not in before:
                 result = self._result_before(inner, joint, before, instant)
-                is_open = inner.has_alarm and result[1] & BAD
+                is_open = inner.uses_bounds and result[1] & BAD
                 before[slot] = self._alarms.settled(inner, result, before) if is_open else result
         states = [before.get(slot) or (slots.values[slot], slots.qualities[slot]) for slot in tag.slots]
         values, qualities = zip(*states, strict=True)
@@ -171,6 +173,7 @@ class Evaluator:
             instant.received_ns,
             instant.monotonic_ns,
             instant.is_change_driven,
+            self.proven_inputs(tag, values, qualities) if quality & PARTIAL else None,
         )
         if tag.is_repeated(sample, instant):
             return tag.point.shown.coerce(tag.prev, self._with_marks(tag, quality))
@@ -182,6 +185,18 @@ class Evaluator:
         if sample.is_held and tag.memory is not None and tag.memory.shows_gap:
             self.showing_gaps.add(tag)
         return value, self._with_marks(tag, quality)
+
+    def proven_inputs(
+        self, tag: CalculatedTag, values: Sequence[Value], qualities: Sequence[Quality]
+    ) -> Mapping[int, Value]:
+        """Return `Sample.proven` for the inputs of a tag."""
+        found = {
+            at: self.proven_input(source.tag, values[at])
+            for at, source in enumerate(tag.point.inputs)
+            if qualities[at] & (BAD | PARTIAL) == PARTIAL
+        }
+        proven = {at: value for at, value in found.items() if value is not None}
+        return other_ends(tag.point, values, qualities, proven)
 
     def _add_redelivered(self, tag: CalculatedTag, sample: Sample, quality: Quality) -> ValueAndQuality:
         """Add a message unless the total has reached its time. Mark the step if that proves nothing."""

@@ -1,4 +1,7 @@
-"""Lets the tags with inputs in several layouts wait for the other events that have the same time.
+"""Lets the tags with several inputs wait for the other events that have the same time.
+
+A tag with inputs in several layouts waits from the start. If an event arrives after its instant was
+calculated, any tag waits from then on for twice the time that this event needed.
 
 The events are stored at once, and only the calculation is pending. Any other reading of an input ends the
 instant before it is stored, so a tag sees its readings in the order of their arrival.
@@ -22,7 +25,8 @@ from gateway.pipeline.flow.calculated.network import Network, report
 from gateway.pipeline.flow.calculated.triggers import ORDER, Dependants, InputLayout
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
-WAIT_NS: Final = 100_000_000  # for the other events of an instant
+WAIT_NS: Final = 100_000_000  # the shortest wait for the other events of an instant
+WAIT_NS_MAX: Final = 1_000_000_000
 
 
 class _Event(NamedTuple):
@@ -40,9 +44,10 @@ class JointEvents:
         self.tags: Final[list[CalculatedTag]] = []
         self.uses: Final[dict[JointEvents, None]] = {}  # the others, as far as its tags use them directly
         self.has_clock = False  # time alone can advance one of its tags, or one that they use
-        self.is_timed = False  # several of the layouts have turned out to have device times
+        self.wait_ns = 0
         self.instant: Instant | None = None  # that of the newest event, while others are awaited
-        self.time_ns = self.end_ns = NEVER_NS  # the device's time, and the monotonic deadline
+        # of the last instant: the device's time, and the monotonic times of its first event and its deadline
+        self.time_ns = self.opened_ns = self.end_ns = NEVER_NS
         self.has_state = False  # not all events are measurements
         self.read: set[int] = set()
         self.reported: list[int] = []  # the inputs that are not polled
@@ -65,6 +70,12 @@ class JointEvents:
             event.slot not in self.read
             and abs(event.time_ns - self.time_ns) <= SAME_SAMPLE_NS * (not (event.is_state or self.has_state))
             for event in events
+        )
+
+    def has_missed(self, events: Iterable[_Event], now_ns: int) -> bool:
+        """Return whether events belong to the last instant, and a longer wait would have included them."""
+        return now_ns - self.opened_ns < WAIT_NS_MAX and all(
+            event.time_ns == self.time_ns and event.slot not in self.read for event in events
         )
 
 
@@ -93,8 +104,8 @@ class PendingInstants:
             inputs = _union([behind[slot] for slot in tag.slots])
             behind[tag.index] = frozenset() if tag.has_own_scan else inputs
             if inputs not in joints:
-                layouts = {self._layout_of[slot] for slot in inputs if slot in self._layout_of}
-                joints[inputs] = JointEvents(inputs, layouts) if len(layouts) > 1 else None
+                layouts = [self._layout_of[slot] for slot in inputs if slot in self._layout_of]
+                joints[inputs] = JointEvents(inputs, set(layouts)) if len(layouts) > 1 else None
             if (joint := joints[inputs]) is not None:
                 joint.tags.append(tag)
                 joint.uses.update({of_slot[at]: None for at in tag.slots if of_slot.get(at, joint) != joint})
@@ -107,6 +118,9 @@ class PendingInstants:
             joint.reported = sorted(joint.inputs & self._layout_of.keys())
             for slot in joint.inputs:
                 by_input.setdefault(slot, []).append(joint)
+        for joint in filter(None, joints.values()):
+            if (wait_ns := max(tag.wait_ns for tag in joint.tags)) > joint.wait_ns:
+                _extend_wait(joint, by_input[joint.reported[0]], wait_ns)
         return by_input
 
     def _events_of(self, source: InputLayout, batch: Batch) -> dict[JointEvents, list[_Event]] | None:
@@ -134,31 +148,36 @@ class PendingInstants:
 
     def add(self, source: InputLayout, batch: Batch) -> Collection[JointEvents]:
         """Add timed events to their instants, and return those. Call it before the events are stored."""
-        by_joint = self._events_of(source, batch) or {}
+        by_joint, now_ns = self._events_of(source, batch) or {}, batch.monotonic_ns
+        for joint, events in by_joint.items():
+            if joint.instant is None:
+                if joint.has_missed(events, now_ns) and self._has_times(batch.layout):
+                    wait_ns = min(max(2 * (now_ns - joint.opened_ns), WAIT_NS), WAIT_NS_MAX)
+                    _extend_wait(joint, by_joint, wait_ns)
+                joint.time_ns, joint.opened_ns, joint.read = events[0].time_ns, now_ns, set()
+            joint.read.update(event.slot for event in events)
         joints = {joint: events for joint, events in by_joint.items() if self._waits(joint)}
         for joint, events in joints.items():
             instant = instant_of(batch)
             if joint.instant is None:
-                self._open(joint, events[0].time_ns, batch.monotonic_ns)
+                self._open(joint)
             else:
                 instant.is_retained &= joint.instant.is_retained
                 instant.is_redelivered |= joint.instant.is_redelivered
             joint.instant = instant
-            joint.read.update(event.slot for event in events)
             joint.has_state |= any(event.is_state for event in events)
             self._note_unsaved(joint)
         return joints
 
     def _waits(self, joint: JointEvents) -> bool:
-        if not joint.is_timed:
+        if not joint.wait_ns and len(joint.layouts) > 1:
             timed = (layout for layout in joint.layouts if self._has_times(layout))
-            joint.is_timed = len(list(islice(timed, 2))) == 2
-        return joint.is_timed
+            joint.wait_ns = WAIT_NS if len(list(islice(timed, 2))) == 2 else 0
+        return bool(joint.wait_ns)
 
-    def _open(self, joint: JointEvents, time_ns: int, now_ns: int) -> None:
+    def _open(self, joint: JointEvents) -> None:
         self.open[joint] = None
-        joint.time_ns, joint.end_ns = time_ns, now_ns + WAIT_NS
-        joint.has_state, joint.read, joint.checked = False, set(), 0
+        joint.end_ns, joint.has_state, joint.checked = joint.opened_ns + joint.wait_ns, False, 0
         for tag in joint.with_state:
             if tag.has_own_scan:
                 tag.held = tag.pick(self._slots.values), tag.pick(self._slots.qualities)
@@ -228,6 +247,15 @@ class PendingInstants:
         for result in report(blocks, ended[-1][1]) if ended else ():
             self.date(result, read)
             yield result
+
+
+def _extend_wait(joint: JointEvents, others: Iterable[JointEvents], wait_ns: int) -> None:
+    """Extend the wait of those `others` that have all inputs of `joint`, so that they wait for its tags."""
+    for other in others:
+        if other.wait_ns < wait_ns and joint.inputs <= other.inputs:
+            other.wait_ns = wait_ns
+            for tag in other.tags:
+                tag.wait_ns = wait_ns
 
 
 def _arrival_ns(joint: JointEvents) -> int:

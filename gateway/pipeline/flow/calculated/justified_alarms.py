@@ -2,6 +2,7 @@
 
 A result that the known inputs settle is the tag's value. Otherwise the tag shows the bound that is nearest to
 normal, and stays bad for the tags that use it, since they would take the bound for the value.
+A latch without an alarm stays bad, but remembers a state that the known inputs settle.
 """
 
 from __future__ import annotations
@@ -41,9 +42,12 @@ class JustifiedAlarms:
     ) -> None:
         """Store a bad result, or what justifies an alarm. `before` hides an unfinished instant."""
         alarm, slots = tag.point.alarm, self._slots
-        assert alarm is not None
         low, high = self._bounds(tag, before)
-        if low != high:
+        if alarm is None:
+            slots.set_result(tag.index, *bad)
+            if low == high:
+                tag.latch(state=bool(low))
+        elif low != high:
             bound = (
                 (low, math.inf) if low > alarm.above else (high, -math.inf) if high < alarm.below else None
             )

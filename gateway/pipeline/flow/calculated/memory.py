@@ -7,6 +7,8 @@ first result after the gap is `uncertain/partial`, and the next ones are good ag
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from copy import copy
 from typing import TypeAlias
 
 import msgspec
@@ -14,6 +16,8 @@ import msgspec
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, REPLACED, STALE, UNCERTAIN, Quality, worst
+from gateway.pipeline.flow.calculated.estimates import kept_result
+from gateway.pipeline.flow.calculated.kept_counts import is_sum
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
@@ -28,6 +32,20 @@ class Sample(msgspec.Struct, gc=False):
     received_ns: int
     monotonic_ns: int
     is_held: bool  # the device reports changes, so the values are valid until the next sample
+    proven: Mapping[int, Value] | None = None  # by position, for the estimates: see `other_ends`
+
+    def proven_values(self) -> Inputs:
+        """Return the values with the proven part of each estimate."""
+        return tuple([(self.proven or {}).get(at, value) for at, value in enumerate(self.values)])
+
+    def scaled_values(self, factor: int) -> Inputs:
+        """Return the values with a multiple of each estimate."""
+        return tuple(
+            [
+                value * factor if at in (self.proven or ()) and isinstance(value, int | float) else value
+                for at, value in enumerate(self.values)
+            ]
+        )
 
 
 class Memory:
@@ -35,7 +53,7 @@ class Memory:
 
     __slots__ = (
         "_accumulates", "_has_gap", "_is_interrupted", "_lacks_step", "_point", "_spans_outages",
-        "is_partial", "result", "sample", "shows_gap",
+        "is_partial", "proven", "result", "sample", "shows_gap",
     )  # fmt: skip
 
     def __init__(self, point: VirtualPoint, result: Value, sample: Sample) -> None:
@@ -47,6 +65,7 @@ class Memory:
         self._lacks_step = False  # the `prev(tag)` from before the gap is lost
         self.shows_gap = False  # the last result was marked for it
         self.is_partial = False  # `result` may lack edges, or have too many
+        self.proven: Value = None  # what the readings prove of the last result, if that is an estimate
         self.result = result
         self.sample = sample
 
@@ -81,13 +100,16 @@ class Memory:
         inputs = zip(point.input_keys, point.inputs, strict=True)
         if not all(key in values for key, source in inputs if source.is_before):
             return None
+        proven = {self._point.input_keys[at]: value for at, value in (self.sample.proven or {}).items()}
         sample = msgspec.structs.replace(
             self.sample,
+            proven={at: proven[key] for at, key in enumerate(point.input_keys) if key in proven},
             values=tuple([values.get(key) for key in point.input_keys]),
             is_held=self.sample.is_held and all(key in values for key in point.input_keys),
         )
         memory = Memory(point, self.result, sample)
         memory._is_interrupted, memory.is_partial = self._is_interrupted, self.is_partial
+        memory.proven = self.proven
         memory._has_gap, memory._lacks_step, memory.shows_gap = (
             self._has_gap,
             self._lacks_step,
@@ -117,11 +139,22 @@ class Memory:
         elif sample.is_held and self._accumulates and self.sample.is_held and not self._is_rate():
             seconds = 0.0 if self._accumulate_previous(sample) else seconds
         value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
+        self.proven = None
         if not result_quality & BAD:
+            estimated = value
+            if sample.proven or self.sample.proven:
+                value, proven = self._settle(sample, sample, seconds, estimated)
+                if sample.proven or proven != estimated:
+                    self.proven = proven
+                    value, result_quality = self._point.shown.coerce(
+                        value, worst(quality, UNCERTAIN | PARTIAL)
+                    )
             if self.is_partial and (value == self.result or self._is_interrupted):  # an outage hid the mark
                 self.result, result_quality = value, worst(result_quality, UNCERTAIN | PARTIAL)
             else:
                 self.result, self.is_partial = value, False
+            if value != estimated and self._point.is_total:
+                self.is_partial |= not is_sum(self._point.shown.expression.tree)  # a count marks its step
             if self._has_gap or self.shows_gap or quality:
                 result_quality = worst(result_quality, self._mark(sample, quality, counts_edges=counts_edges))
         elif not self._accumulates:
@@ -169,11 +202,30 @@ class Memory:
             return True  # the values had no result, so their time adds nothing
         if unchanged != self.result:
             return False
-        value, quality = self._evaluate(until, values, self._seconds_until(until), 0)
+        seconds = self._seconds_until(until)
+        value, quality = self._evaluate(until, values, seconds, 0)
         if quality & BAD:
             return False
-        self.result = value
+        self.result = self._settle(until, self.sample, seconds, value)[0] if self.sample.proven else value
         return True
+
+    def _settle(self, at: Sample, now: Sample, seconds: float, estimated: Value) -> tuple[Value, Value]:
+        """Return the result for inputs with estimates, and what the readings prove of it."""
+
+        def result_of(prev: Value, before: Inputs, values: Inputs) -> Value:
+            trial = copy(self)
+            trial.result, trial.sample = prev, msgspec.structs.replace(self.sample, values=before)
+            value, quality = trial._evaluate(at, values, seconds, 0)
+            return None if quality & BAD else value
+
+        def step(prev: Value, factor: int) -> Value:
+            return result_of(prev, self.sample.scaled_values(factor), now.scaled_values(factor))
+
+        proven = result_of(self.result, self.sample.proven_values(), now.proven_values())
+        if "prev" not in self._point.names or proven == estimated:
+            return estimated, proven
+        kept = kept_result(self.result, estimated, proven, step)
+        return kept, kept
 
     def _seconds_until(self, sample: Sample) -> float:
         before = self.sample

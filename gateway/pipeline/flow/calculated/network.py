@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, TypeAlias
 
 from gateway.core.batch import Batch
-from gateway.core.point import Layout
+from gateway.core.point import Layout, Value
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.edges import find_edges, inputs_behind
 from gateway.pipeline.flow.calculated.evaluator import Evaluator
@@ -31,6 +31,7 @@ class Network:
         self.blocks: Final = [ResultBlock(layout, slots, n) for n, layout in enumerate(plan.layouts)]
         block_of = {slot: block for block in self.blocks for slot in block.places}
         self.tags: Final = [CalculatedTag(point, n, slots, block_of) for n, point in enumerate(plan.points)]
+        self._stateful: Final = {tag.index: tag for tag in self.tags if tag.point.is_stateful}
         self.inputs: Final = {
             layout: InputLayout(layout, plan.every_ns.get(layout.scan, 0), slots) for layout in plan.read
         }
@@ -49,7 +50,7 @@ class Network:
         stateless = self.evaluator.stateless
 
         def watch(tag: CalculatedTag, joint: JointTags) -> None:
-            for slot in inputs_behind(tag.slots, stateless) if tag.has_alarm else tag.slots:
+            for slot in inputs_behind(tag.slots, stateless) if tag.uses_bounds else tag.slots:
                 if polled.issuperset(sources[slot]):
                     joint.before[slot] = None, NEVER_READ
                 elif slot in stateless and slot not in joint.mixed and not polled.isdisjoint(sources[slot]):
@@ -89,6 +90,16 @@ class Network:
             for layout in scanned:
                 self.inputs[layout].joints.append(joint)
 
+    def proven(self, name: str) -> Value:
+        """Return the infinity on the open side of a tag's bound, or the proven part of its estimate."""
+        slot = self.slots.of.get(name, -1)
+        if slot in self.slots.hidden:
+            return None
+        if slot in self.slots.bounds:
+            return self.slots.bounds[slot][1]
+        memory = self._stateful[slot].memory if slot in self._stateful else None
+        return None if memory is None or memory.is_interrupted else memory.proven
+
     def calculate(self, dependants: Dependants, instant: Instant) -> Iterator[Batch]:
         """Calculate the tags of a trigger for one instant, and yield their results."""
         self.evaluate(dependants, instant)
@@ -105,7 +116,9 @@ class Network:
 
     def _advance(self, tag: CalculatedTag, instant: Instant) -> None:
         if tag.events is None or tag.events.instant is None:
-            tag.advance(tag.pick(self.slots.values), tag.pick(self.slots.qualities), instant)
+            values, qualities = tag.pick(self.slots.values), tag.pick(self.slots.qualities)
+            proven = self.evaluator.proven_inputs(tag, values, qualities) if any(qualities) else None
+            tag.advance(values, qualities, instant, proven)
 
     def spread(
         self,

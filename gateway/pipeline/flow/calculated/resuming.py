@@ -103,7 +103,7 @@ def _continue_tag(calculator: Calculator, tag: CalculatedTag, before: RunningTag
         if old.memory.shows_gap and old.memory.sample.is_held:
             network.evaluator.showing_gaps.add(tag)
     is_same = (old.point.inputs, old.point.shown.point) == (point.inputs, point.shown.point)
-    tag.is_outdated = old.is_outdated or not is_same
+    tag.is_outdated, tag.wait_ns = old.is_outdated or not is_same, old.wait_ns
     network.slots.set(tag.index, *before.shown)
     if before.hidden is not None:
         network.slots.hidden[tag.index] = before.hidden

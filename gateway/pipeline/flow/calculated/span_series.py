@@ -15,6 +15,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.counters import Count, count_of, saved_value
+from gateway.pipeline.flow.calculated.estimates import other_ends
 from gateway.pipeline.flow.calculated.kept_counts import is_sum
 from gateway.pipeline.flow.calculated.memory import Memory, Sample
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
@@ -46,7 +47,6 @@ class _Span(msgspec.Struct, gc=False):
     input_quality: Quality = 0
     proven_inputs: dict[int, Value] = {}  # what the readings prove of the estimates, by position
     proven: Value = None  # the result for those, if it is an estimate
-    proven_memory: Memory | None = None  # likewise, while `memory` contains an estimate
 
 
 class SpanSeries:
@@ -127,8 +127,15 @@ class SpanSeries:
                 forced.get(source.tag) or value or MISSING
                 for source, value in zip(self.point.inputs, span.inputs, strict=True)
             ]
-            result = self._with_memory(index, inputs) if is_stateful else evaluate(self.point, inputs)
-            self._prove(index, inputs, result)
+            proven = {at: value for at, value in span.proven_inputs.items() if inputs[at] is span.inputs[at]}
+            if is_stateful:
+                result = self._with_memory(index, inputs, proven)
+                span.proven = span.memory.proven if span.memory and not result[1] & BAD else None
+            else:
+                result, span.proven = evaluate(self.point, inputs), None
+                if proven and result[1] & PARTIAL:
+                    inputs = [(proven.get(at, value), quality) for at, (value, quality) in enumerate(inputs)]
+                    span.proven = evaluate(self.point, inputs)[0]
             if is_unsaved and self.point.is_total and not is_repeated:  # a repetition keeps its quality
                 result = result[0], worst(result[1], UNCERTAIN)
             is_new = span.is_changed or result != span.result
@@ -160,7 +167,9 @@ class SpanSeries:
                 return self._spans[earlier]
         return self._base
 
-    def _with_memory(self, index: int, inputs: Sequence[ValueAndQuality]) -> ValueAndQuality:
+    def _with_memory(
+        self, index: int, inputs: Sequence[ValueAndQuality], proven: Mapping[int, Value]
+    ) -> ValueAndQuality:
         point, span, before = self.point, self._spans[index], self._before(index)
         memory = span.memory = None if before is None else copy(before.memory)
         quality = span.input_quality = _worst(inputs)
@@ -169,8 +178,11 @@ class SpanSeries:
             if memory is not None:
                 memory.interrupt(arrival.received_ns, arrival.monotonic_ns)
             return None, quality
-        values = tuple([value for value, _ in inputs])
-        sample = Sample(values, span.start_ns, arrival.received_ns, arrival.monotonic_ns, is_held=True)
+        values, qualities = zip(*inputs, strict=True)
+        proven = other_ends(point, values, qualities, proven)
+        sample = Sample(
+            values, span.start_ns, arrival.received_ns, arrival.monotonic_ns, is_held=True, proven=proven
+        )
         if memory is None or self._is_counted(arrival):
             return self._resume(span, sample)
         if before is not None and any(source.is_before for source in point.inputs):
@@ -179,38 +191,11 @@ class SpanSeries:
         return self._update(memory, sample, quality)
 
     def _update(self, memory: Memory, sample: Sample, quality: Quality) -> ValueAndQuality:
-        """Calculate a span. Estimates add up, but a total that keeps one in another way stays marked."""
+        """Calculate a span. Partial results add up, but a peak that is one of them stays marked."""
         before, result = memory.result, memory.update(sample, quality)
         if quality & PARTIAL and self.point.is_total and memory.result != before:
             memory.is_partial = not is_sum(self.point.shown.expression.tree)
         return result
-
-    def _prove(self, index: int, inputs: Sequence[ValueAndQuality], result: ValueAndQuality) -> None:
-        """Repeat the calculation of a span with what the readings prove. In a sum, estimates add up."""
-        point, span, before = self.point, self._spans[index], self._before(index)
-        span.proven, span.proven_memory = None, None if before is None else before.proven_memory
-        if span.input_quality & BAD:
-            return
-        memory, span.proven_memory = copy(span.proven_memory), None
-        if not result[1] & PARTIAL or (point.is_total and is_sum(point.shown.expression.tree)):
-            return
-        estimates = {at: value for at, value in span.proven_inputs.items() if inputs[at] is span.inputs[at]}
-        proven = [(estimates.get(at, value), quality) for at, (value, quality) in enumerate(inputs)]
-        if span.memory is None:
-            span.proven = evaluate(point, proven)[0] if estimates else None
-            return
-        sample = msgspec.structs.replace(span.memory.sample, values=tuple([value for value, _ in proven]))
-        if before is None or before.memory is None or self._is_counted(span.arrival):
-            is_doubtful = self._saved is not None and self._saved.is_partial  # its proof is not saved
-            start = point.start if is_doubtful or self._saved is None else saved_value(point, self._saved)
-            memory = Memory(point, start, sample) if estimates or is_doubtful else None
-        elif memory is None and estimates:
-            memory = copy(before.memory)
-        if memory is not None:
-            span.proven = memory.update(sample, 0)[0]
-            span.proven_memory = memory if estimates or span.proven != result[0] else None
-            if "prev" in point.names and isinstance(span.proven, bool):  # a latch keeps the estimate
-                span.memory.is_partial = span.proven != result[0]
 
     def proven(self, start_ns: int | None = None) -> tuple[Value, Value]:
         """Return the result of a span or the latest one, and what is proven of it if it is an estimate."""
@@ -298,7 +283,6 @@ class SpanSeries:
         for span in (self._base, *self._spans):
             if span is not None and span.memory is not None:
                 span.memory = span.memory.for_point(point)
-                span.proven_memory = span.proven_memory and span.proven_memory.for_point(point)
         return True
 
 

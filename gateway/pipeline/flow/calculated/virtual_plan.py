@@ -101,6 +101,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     origin: str = ""  # see `InputOrigins`; empty if it is stateful or has a `grid`
     grid: SpanGrid | None = None  # set if it is calculated once for each span
     spans_kept: int = 0  # how many of those spans can still be corrected
+    lowered: tuple[int, ...] = ()  # with `prev`: the positions of the inputs that a gap makes too low
 
     @property
     def reload_key(self) -> tuple[object, ...]:
@@ -115,6 +116,12 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     def is_total(self) -> bool:
         """Whether the tag is a number that builds on its own previous result."""
         return "prev" in self.names and not isinstance(self.start, bool | str)
+
+    @property
+    def is_latch(self) -> bool:
+        """Whether the tag is a boolean that depends only on its previous result and its current inputs."""
+        is_plain = self.rule is None and not self.needs_previous_sample
+        return self.names == ("prev",) and isinstance(self.start, bool) and is_plain
 
     @property
     def is_saved(self) -> bool:

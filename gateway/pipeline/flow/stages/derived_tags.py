@@ -93,6 +93,7 @@ class DerivedTags:
             else:
                 self.calculated = create(plan)
             self.calculated.on_earlier_deadline = self._hub.arm
+            self.calculated.network.evaluator.proven_input = self.proven_value
             self.calculated.network.evaluator.older = self._repeats.older
             self.calculated.network.evaluator.probably_older = self._repeats.probably_older
             self._follow_buffering_devices(plan)
@@ -397,9 +398,8 @@ class DerivedTags:
 
         For the bound of a calculated tag, that is the infinity on its open side.
         """
-        slots = None if self.calculated is None else self.calculated.network.slots
-        if slots and (slot := slots.of.get(name)) in slots.bounds and slot not in slots.hidden:
-            return slots.bounds[slot][1]
+        if self.calculated is not None and (proven := self.calculated.network.proven(name)) is not None:
+            return proven
         if self._spans is not None and (proven := self._spans.join.proven(name, value)) is not None:
             return proven
         return None if self.windows is None else self.windows.proven(name, value)

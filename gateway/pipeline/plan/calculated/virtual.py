@@ -368,8 +368,7 @@ def _point(
 
 def _alarm(point: VirtualPoint, alarm: TagAlarm) -> AlarmValues | None:
     """Return the values that raise the alarm of a tag that is a plain function of its inputs, or a latch."""
-    is_latch = point.names == ("prev",) and isinstance(point.start, bool) and not point.needs_previous_sample
-    if point.rule is not None or (point.is_stateful and not is_latch):
+    if point.rule is not None or (point.is_stateful and not point.is_latch):
         return None  # a test of quality or a vote has its own rule for bad inputs
     limits = dict(alarm.limits())
     states, bits = alarm.states(point.shown.point)

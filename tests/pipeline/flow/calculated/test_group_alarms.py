@@ -98,6 +98,20 @@ def test_a_latch_keeps_a_trip_while_another_input_is_bad(expression, is_read):
     assert rig.current("latch") == (True, 0)
 
 
+@pytest.mark.parametrize("expression", ["prev or x/a or y/a", "prev or group"])
+def test_a_latch_without_an_alarm_keeps_a_trip_while_another_input_is_bad(expression):
+    rig = started(SITE + f"      latch: {{expr: {expression}, start: false}}\n")
+    rig.lose(Y)
+    for value in (True, False):
+        rig.put([("x/a", value, rig.now)])
+        rig.wait(200)
+        assert rig.current("latch") == (None, LOST)
+    rig = rig.restarted()
+    rig.respond(X)
+    rig.respond(Y)
+    assert rig.current("latch") == (True, 0)
+
+
 def test_a_group_with_a_scan_class_shows_its_alarm():
     rig = started(SITE + "      slow: {expr: x/a or y/a, scan: 1s, alarm: {when: true}}\n")
     rig.lose(Y)

@@ -141,3 +141,46 @@ def test_a_kill_loses_no_pending_count_silently(wait_ms, added, mark):
     rig.wait(100)
     assert rig.current("added") == (added, mark)
     assert rig.current("stops")[1] == mark
+
+
+ONE_DEVICE = SITE + "      phases: {expr: x/p + x/u}\n      rest: {expr: 500 - phases + y/u}\n"
+
+
+@pytest.mark.parametrize("policy", [{}, MESSAGES])
+@pytest.mark.parametrize(("other", "name"), [("x/u", "phases"), ("x/u", "rest"), ("y/p", "power")])
+@pytest.mark.parametrize("lag_ms", [0, 60, 300, 900])
+def test_a_tag_learns_how_far_apart_the_events_of_one_time_arrive(policy, other, name, lag_ms):
+    rig = ReplayRig(ONE_DEVICE, **policy)
+    rig.put([("y/u", 0.0, rig.now - S)])
+    for number, first in enumerate([50.0, 350.0] * 3):
+        if number == 3:
+            rig.configure()
+        rig.put([("x/p", first, at_ns := rig.now)])
+        rig.wait(lag_ms)
+        rig.put([(other, 400 - first, at_ns)])
+        rig.wait(3000)
+    assert shown(rig, name) == {100 if name == "rest" else 400}
+
+
+def test_a_device_that_sends_whole_instants_is_not_awaited():
+    rig = ReplayRig(ONE_DEVICE)
+    rig.put([("x/p", 50.0, rig.now), ("x/u", 350.0, rig.now)])
+    rig.wait(20)
+    rig.put([("x/u", 300.0, rig.now)])
+    rig.wait(20)
+    rig.put([("x/p", 60.0, rig.now)])
+    assert rig.current("phases") == (360, 0)
+
+
+@pytest.mark.parametrize(("lag_ms", "wait_ms"), [(300, 600), (900, 1000), (1500, 100)])
+def test_a_single_event_waits_at_most_a_second(lag_ms, wait_ms):
+    rig = started()
+    rig.put([("x/p", 60.0, at_ns := rig.now)])
+    rig.wait(lag_ms)
+    rig.put([("y/p", 340.0, at_ns)])
+    rig.wait(2000)
+    rig.put([("x/p", 70.0, rig.now)])
+    rig.wait(wait_ms - 1)
+    assert rig.current("power") == (400, 0)
+    rig.wait(1)
+    assert rig.current("power") == (410, 0)
