@@ -25,6 +25,10 @@ class Windows(Protocol):
         """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
         ...
 
+    def peak(self, name: str, value: Value) -> Value:
+        """Return the value of an earlier span if the buffered readings in an estimate prove more of it."""
+        ...
+
     def before(self, batch: Batch) -> None:
         """Process a batch of meters, before anything is calculated from it."""
         ...

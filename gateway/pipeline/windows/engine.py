@@ -17,6 +17,7 @@ from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.pipeline.flow.calculated.counters import Count
 from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.windows.buffered_peaks import BufferedPeaks
 from gateway.pipeline.windows.calendar_group import CalendarGroup
 from gateway.pipeline.windows.clock_steps import is_long
 from gateway.pipeline.windows.condition_group import ConditionGroup
@@ -106,7 +107,8 @@ class TimeWindows:
             for column, tag in enumerate(group.tags)
             if tag.function in {"count", "starts"}
         }
-        self._proven: Final = ProvenValues(self._groups, plan.points)
+        self._peaks: Final = BufferedPeaks(plan, self._groups)
+        self._proven: Final = ProvenValues(self._groups, plan.points, self._peaks)
         self._so_far: Final = [
             group for group in self._groups if isinstance(group, SpanGroup) and group.plan.so_far
         ]
@@ -175,6 +177,8 @@ class TimeWindows:
                     number=len(self._sources),
                 )
             source.add(group.tags, [tag for tag in plan.tags if tag.source == number], number)
+            if span_ns := plan.every.nominal_s * NS_PER_S if plan.every else plan.over_ns:
+                source.shortest_span_ns = min(source.shortest_span_ns, span_ns)
             group.sources.append(source)
         group.pack()
         return group
@@ -372,6 +376,10 @@ class TimeWindows:
         """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
         return self._proven.of(name, value)
 
+    def peak(self, name: str, value: Value) -> Value:
+        """Return the value of an earlier span if the buffered readings in an estimate prove more of it."""
+        return self._proven.peak(name, value)
+
     def before(self, batch: Batch) -> None:
         """Process a batch of one of `meter_layouts`, before anything is calculated from it."""
         self._sums.meters.add_batch(batch)
@@ -396,6 +404,8 @@ class TimeWindows:
         if batch.layout in self._outer:
             for outer in self._outer[batch.layout]:
                 self._capture(outer, batch.monotonic_ns)
+        if batch.source_time_ns is not None and source is not None and not batch.is_repeated:
+            self._peaks.add_batch(batch)
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)

@@ -18,16 +18,20 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.values.image import Image
+from gateway.pipeline.windows.buffered_peaks import BufferedPeaks
 from gateway.pipeline.windows.group import Group
 
 
 class ProvenValues:
     """Looks up the proven values of current results."""
 
-    def __init__(self, groups: Sequence[Group], calculated: Sequence[VirtualPoint]) -> None:
+    def __init__(
+        self, groups: Sequence[Group], calculated: Sequence[VirtualPoint], peaks: BufferedPeaks
+    ) -> None:
         """`calculated` are in dependency order."""
         self._all_groups: Final = groups
         self._points: Final = calculated
+        self._peaks: Final = peaks
         self.image: Callable[[], Image | None] = lambda: None
 
     @cached_property
@@ -75,6 +79,27 @@ class ProvenValues:
                 inputs[tag] = evaluate(point, [inputs[source.tag] for source in point.inputs])
                 estimates.add(tag)
         return inputs[name][0] if name in estimates else None
+
+    def peak(self, name: str, value: Value) -> Value:
+        """Like `of`, for the highest span in buffered readings. The peaks of two inputs need not coincide."""
+        image, chain = self.image(), list[VirtualPoint]()
+        if image is None or not self._peaks:
+            return None
+        while name in self._numbers and len((point := self._points[self._numbers[name]]).inputs) == 1:
+            chain.append(point)
+            name = point.inputs[0].tag
+        position = image.place(*name.split("/", 1))
+        if position is None or (group := self._groups.get(position[0])) is None:
+            return None
+        result = group.results.current(position[1])
+        if result is None or result.proven is None or not (chain or result.value == value):
+            return None
+        if (peak := self._peaks.of(group, position[1], result.start_ns)) <= max(result.proven, 0):
+            return None
+        proven: ValueAndQuality = float(peak), 0
+        for point in reversed(chain):
+            proven = evaluate(point, [proven])
+        return proven[0]
 
     def _of_window(self, image: Image, name: str, value: Value) -> Value:
         position = image.place(*name.split("/", 1))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from math import isclose
 from typing import Any, Final, NamedTuple
 
@@ -131,7 +132,8 @@ class InnerSpans:
         """Return what the readings prove for the outer span from `start_ns`, or None if that is its result.
 
         `before` is the state of its earlier inner spans. In a sum, only the first result can contain the
-        increase of an outage that began earlier. The share of the outer span stays in it.
+        increase of an outage that began earlier, and the estimates that follow it at once, while a backlog
+        arrives. The share of the outer span stays in the first.
         """
         if self._excess:
             total = self._result(tag, before, self._usable())
@@ -145,7 +147,12 @@ class InnerSpans:
             if first_ns not in proven or before not in (None, self._function.empty):
                 return None
             own, missed = proven[first_ns], max(0, round((first_ns - start_ns) / NS_PER_S / self._span_s))
-            proven = {first_ns: own + missed * min(own, (value - own) / (missed + 1), key=abs)}
+            leading = {first_ns: own + missed * min(own, (value - own) / (missed + 1), key=abs)}
+            for earlier_ns, time_ns in pairwise(usable):
+                if time_ns not in proven or round((time_ns - earlier_ns) / NS_PER_S / self._span_s) > 1:
+                    break
+                leading[time_ns] = proven[time_ns]
+            proven = leading
         return self._result(tag, before, usable | proven) if proven else None
 
     def estimate(self, tag: WindowTag, before: State, start_ns: int) -> Estimate | None:

@@ -25,6 +25,7 @@ from gateway.pipeline.windows.outages import Event, Outages
 from gateway.pipeline.windows.packed_tags import Folded, RunningTags
 from gateway.pipeline.windows.plan import WindowTag
 from gateway.pipeline.windows.running import RunningTag
+from gateway.pipeline.windows.saved import NEVER_NS
 
 SCANS_PER_FOLD: Final = 96  # scans aggregated at once; more is faster but needs more memory
 SMALL_SCANS_PER_FOLD: Final = 128  # the same for 16-bit values
@@ -68,6 +69,7 @@ class Source:
         self.is_of_spans: Final = is_of_spans
         self.needs_backfill = False  # the first values have arrived, so the time before needs a backfill
         self.clock_offset_ns = clock_offset_ns
+        self.shortest_span_ns = NEVER_NS  # of its groups with `every` or `over`
         self._holds_ns: Final = holds_ns
         self._scanned_ns = LONG_AGO_NS  # time of the last full scan
         self._newest_ns: dict[int, int] = {}  # time of each column's newest event
@@ -280,6 +282,11 @@ class Source:
                     outages.backlogs = outages.backlogs or Backlogs()
                     outages.backlogs.begin(column, dated_ns, now_ns)
                 outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
+            if outages is not None and now_ns - dated_ns > (span_ns := self.shortest_span_ns):
+                outages.backlogs = outages.backlogs or Backlogs()
+                outages.backlogs.add_old(
+                    column, dated_ns=dated_ns, now_ns=now_ns, latest_ns=latest_ns, span_ns=span_ns
+                )
             events.append((happened_ns, column, value, quality, dated_ns))
         backlogs = None if outages is None else outages.backlogs
         for happened_ns, column, value, quality, dated_ns in sorted(events, key=_EVENT_TIME):

@@ -93,7 +93,7 @@ class DerivedTags:
             else:
                 self.calculated = create(plan)
             self.calculated.on_earlier_deadline = self._hub.arm
-            self.calculated.network.evaluator.proven_input = self.proven_value
+            self.calculated.network.evaluator.proven_input = self._proven_part
             self.calculated.network.evaluator.older = self._repeats.older
             self.calculated.network.evaluator.probably_older = self._repeats.probably_older
             self._follow_buffering_devices(plan)
@@ -166,7 +166,7 @@ class DerivedTags:
         self.windows = windows
         if windows is not None:
             windows.update_inputs = self._update_window_inputs
-            windows.connect(lambda: self._hub.image, self.proven_value)
+            windows.connect(lambda: self._hub.image, self._proven_part)
             if self._spans is not None:
                 self._spans.join.proven_input = windows.proven
         names = set() if windows is None else set(windows.counted_inputs)
@@ -394,6 +394,11 @@ class DerivedTags:
     # State
 
     def proven_value(self, name: str, value: Value) -> Value:
+        """Return what justifies an alarm if a partial value of a tag is an estimate, or else None."""
+        peak = None if self.windows is None else self.windows.peak(name, value)
+        return self._proven_part(name, value) if peak is None else peak
+
+    def _proven_part(self, name: str, value: Value) -> Value:
         """Return what the readings prove if a partial value of a tag is an estimate, or else None.
 
         For the bound of a calculated tag, that is the infinity on its open side.
