@@ -314,7 +314,9 @@ class TimeWindows:
                 group.results.correct(results)
                 self._capture(group, monotonic_ns)
                 self._record_finished(group)
+            self._proven.completed = group, results
             yield self._with_time_quality(batch)
+            self._proven.completed = None
 
     def _is_recorded(self, tag: MissingTag) -> bool:
         """Return whether the journal has all the values that the function of a tag depends on."""

@@ -11,7 +11,7 @@ from typing import Final
 from gateway.core.aggregates.time_functions import TAG_FUNCTIONS, State, join_backfill
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag, TagHistory
 from gateway.pipeline.windows.plan import WindowGroup
-from gateway.pipeline.windows.running import result
+from gateway.pipeline.windows.running import proven_value, result
 from gateway.pipeline.windows.saved import SavedTag, SpanResult, span_result
 
 
@@ -58,11 +58,11 @@ class InterruptedSpan:
         for column, stored in history.items():
             tag, point = self.plan.tags[column], self.plan.layout.points[column]
             function, saved = TAG_FUNCTIONS[tag.function], self._states.get(column)
+            completed = join_backfill(function, saved, stored.states[0])
             old, new = (
-                result(tag, point, function, state, 0, is_whole=False)
-                for state in (saved, join_backfill(function, saved, stored.states[0]))
+                result(tag, point, function, state, 0, is_whole=False) for state in (saved, completed)
             )
             if new != old:
-                results[column] = span_result(*new, self._start_ns)
+                results[column] = span_result(*new, self._start_ns, proven_value(tag, completed))
         if results:
             self._publish(results)

@@ -20,6 +20,7 @@ from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.windows.buffered_peaks import BufferedPeaks
 from gateway.pipeline.windows.group import Group
+from gateway.pipeline.windows.saved import SpanResult
 
 
 class ProvenValues:
@@ -33,6 +34,8 @@ class ProvenValues:
         self._points: Final = calculated
         self._peaks: Final = peaks
         self.image: Callable[[], Image | None] = lambda: None
+        # while they are published: results that the history has completed, perhaps of an earlier span
+        self.completed: tuple[Group, Mapping[int, SpanResult]] | None = None
 
     @cached_property
     def _groups(self) -> Mapping[Layout, Group]:
@@ -105,5 +108,7 @@ class ProvenValues:
         position = image.place(*name.split("/", 1))
         if position is None or position[0] not in self._groups:
             return None
-        result = self._groups[position[0]].results.current(position[1])
+        group, column = self._groups[position[0]], position[1]
+        completed = self.completed[1] if self.completed and self.completed[0] is group else {}
+        result = completed.get(column) or group.results.current(column)
         return result.proven if result is not None and result.value == value else None

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from gateway.core.aggregates.time_functions import FUNCTIONS, Times
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.pipeline.windows.missing import TagHistory
 from tests.pipeline.windows.span_rig import CommittingSite, SpanSite
@@ -239,3 +241,32 @@ def test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm(tmp_path)
         energy = 50_000 + 10 * second + 200 * (second >= 43)
         site.run(1, a={"energy": 0 if 12 <= second < 24 else energy})
     assert site.alarm_changes[0][0] == 50
+
+
+@pytest.mark.parametrize("query_s", [1, 7])
+@pytest.mark.parametrize("leak", [0, 1000])
+def test_a_span_that_the_history_completes_after_a_crash_knows_of_its_outage(tmp_path, query_s, leak):
+    tags = {
+        "a/used": "expr: delta(energy), every: 10s, alarm: {high: 140}",
+        "a/added": "expr: sum(used), every: 1m, alarm: {high: 700}",
+    }
+    site = SpanSite(tmp_path, tags)
+    for second in range(68):
+        if second == 66:
+            saved = site.saved()
+        site.run(1, a=None if 24 <= second < 63 else {"energy": 50_000 + 10 * second})
+    site.stopped_ns = site.clock.wall_ns()
+    end_ns = site.stopped_ns + 2 * SECOND
+    plan = site.compiled.windows
+    plan = replace(plan, recorded={source: range(len(source)) for source in plan.groups[0].sources})
+    site.compiled = replace(site.compiled, windows=plan)
+    site.start(75, saved)
+    for second in range(75, 121):
+        if second == 75 + query_s:
+            [request] = [gap for gap in site.windows.missing(1000) if gap.to_ns == end_ns]
+            stored = FUNCTIONS["delta"].of((50_660, 50_670 + leak), Times(()), ())
+            request.put({0: TagHistory([stored], [2 * SECOND])})
+        site.run(1, a={"energy": 50_000 + 10 * second + leak})
+    assert (60, 440 + leak, MARKED) in site.series("a/used")
+    assert site.alarms.get("a/added:high").state.is_active is bool(leak)
+    assert leak or not site.alarm_changes

@@ -4,6 +4,7 @@ Only a device time or the retained flag is proof. A *repeat* has the time and va
 events. Devices other than stations may send equal readings within a tick of their clock, so theirs are
 repeats only when they return from an outage. A measurement that then predates the newest one is *older*.
 Without a time, it is *probably older* if it then repeats an earlier value, or is retained and lower.
+So is a lower reading with an earlier time at any other moment.
 """
 
 from __future__ import annotations
@@ -158,8 +159,8 @@ class Repeats:
                     self._order_undated(events, batch, column, value, quality)
                 if not batch.is_retained:
                     continue
-            elif self.probably_older:
-                self.probably_older.discard(batch.layout.points[column].name)
+            elif self.probably_older or (time_ns is not None and time_ns < events.newest_ns):
+                self._order_dated(events, batch, column, value, time_ns)
             if time_ns is not None:
                 is_repeat = self._is_repeat(events, batch, (time_ns, (value, quality)))
             else:
@@ -194,6 +195,20 @@ class Repeats:
         if events.is_station:
             self._unsaved[events] = None
         return False
+
+    def _order_dated(
+        self, events: _LastEvents, batch: Batch, column: int, value: Value, time_ns: int | None
+    ) -> None:
+        """Doubt a lower reading with an earlier time, until another one follows. `_order` has the returns."""
+        point, newest = batch.layout.points[column], events.newest
+        if batch.cause is _HISTORY:
+            return
+        is_lower = isinstance(value, int | float) and isinstance(newest, int | float) and value < newest
+        is_earlier = time_ns is not None and time_ns < events.newest_ns
+        if is_lower and is_earlier and batch.monotonic_ns >= events.returning_ns and not is_state(point):
+            self.probably_older.add(point.name)
+        elif value != newest or time_ns not in {None, events.newest_ns}:
+            self.probably_older.discard(point.name)
 
     def _order_undated(
         self, events: _LastEvents, batch: Batch, column: int, value: Value, quality: Quality

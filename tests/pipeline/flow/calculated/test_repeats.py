@@ -105,6 +105,17 @@ def test_an_older_reading_after_a_restart_is_no_starting_point(sender):
     assert rig.current("rises") == (101, 0)
 
 
+@pytest.mark.parametrize(("older", "following", "total"), [(98.0, 103.0, 102), (3.0, 4.0, 104)])
+def test_a_lower_reading_with_an_older_time_waits_for_the_next_one(older, following, total):
+    rig = metered("server")
+    rig.wait(100_000)
+    rig.put([("x/u", older, rig.now - 120 * S)])
+    rig.wait(20_000)
+    assert rig.current("reset") == (100, UNCERTAIN | STALE)
+    rig.put([("x/u", following, rig.now)])
+    assert rig.current("reset") == (total, UNCERTAIN | PARTIAL)
+
+
 def test_a_meter_that_returns_with_its_clock_set_back_loses_nothing():
     rig = metered("server")
     rig.lose(["x/u"])
