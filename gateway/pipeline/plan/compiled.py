@@ -275,14 +275,12 @@ def compile_site(
     windows = None
     if grouped:
         from gateway.pipeline.plan.calculated.windows import compile_windows
+        from gateway.pipeline.plan.gap_effects import with_lowered_inputs
 
         windows, window_problems = compile_windows(site, grouped, [*read, *virtual.layouts], virtual)
         problems.extend(window_problems)
         layouts.extend(group.layout for group in windows.groups)
-        if not problems and any("prev" in point.names for point in virtual.points):
-            from gateway.pipeline.plan.gap_effects import with_lowered_inputs
-
-            virtual = with_lowered_inputs(virtual, windows)
+        virtual = virtual if problems else with_lowered_inputs(virtual, windows)
     counter_blocks = tuple(resettable_counter_blocks(site, layouts, layouts_known))
     layouts.extend(block.layout for block in counter_blocks)
     bridges, bridge_problems = compile_bridges(site, layouts, virtual, links | disabled)

@@ -83,9 +83,13 @@ class GapEffects:
 
 def with_lowered_inputs(virtual: VirtualPlan, windows: WindowPlan) -> VirtualPlan:
     """Return the plan with `VirtualPoint.lowered`."""
+    if not any("prev" in point.names for point in virtual.points):
+        return virtual
     effect_of, points = GapEffects(virtual, windows).of, list(virtual.points)
     for number, point in enumerate(points):
-        inputs = enumerate(point.inputs if "prev" in point.names else ())
+        # A gap lowers both readings of a difference.
+        is_of_amounts = "prev" in point.names and not point.needs_previous_sample
+        inputs = enumerate(point.inputs if is_of_amounts else ())
         if lowered := tuple([at for at, source in inputs if effect_of(source.tag) is GapEffect.LOWERS]):
             points[number] = replace(point, lowered=lowered)
     return replace(virtual, points=tuple(points))

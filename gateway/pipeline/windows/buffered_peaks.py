@@ -93,7 +93,7 @@ class BufferedPeaks:
         """Process a batch that has device times."""
         if self._deltas is None:
             self._deltas = self._find_deltas()
-        if (deltas := self._deltas.get(batch.layout)) is None:
+        if (deltas := self._deltas.get(batch.layout)) is None or batch.is_repeated:
             return
         if self._rises and batch.received_ns > self._until_ns:
             self._rises.clear()

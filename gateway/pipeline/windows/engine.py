@@ -403,10 +403,9 @@ class TimeWindows:
             late.add_batch(batch, proven)
         if source is not None and source.is_of_spans:
             source.add_span_results(batch, proven)
-        if batch.layout in self._outer:
-            for outer in self._outer[batch.layout]:
-                self._capture(outer, batch.monotonic_ns)
-        if batch.source_time_ns is not None and source is not None and not batch.is_repeated:
+        for outer in self._outer.get(batch.layout, ()):
+            self._capture(outer, batch.monotonic_ns)
+        if batch.source_time_ns is not None:
             self._peaks.add_batch(batch)
         if batch.cause is BatchCause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:

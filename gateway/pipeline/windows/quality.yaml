@@ -41,8 +41,9 @@ figures:
   an older reading that nothing identifies:
     status: exempt
     risk: wrong
-    when: "An older reading that a broker or server sends again reaches `prev(tag)` if it arrives over 10 s after the device's return. Without a device time, it also does unless it has one of the tag's last 24 values, or is retained and lower."
+    when: "An older reading without a device time that a broker or server sends again reaches `prev(tag)`, unless it is retained and lower, or has one of the tag's last 24 values and arrives within 10 s of the device's return. A total can take it for a reset. With device times, the second of several such readings can count, but the step is marked."
     remedy: "Use `delta` with `every`, or the plain `prev + energy - prev(energy)`."
+  a lower reading with an older time is no reset: {status: done, proof: [tests/pipeline/flow/calculated/test_repeats.py::test_a_lower_reading_with_an_older_time_waits_for_the_next_one]}
   an older reading without a time is no reset: {status: done, proof: [tests/pipeline/flow/calculated/test_repeats.py::test_an_older_reading_without_a_time_is_no_reset]}
   a total marks the step that it omits at a restart: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py::test_a_total_that_restarts_without_its_last_reading_marks_the_step]}
   a total that comes from a backup is marked: {status: done, proof: [tests/pipeline/flow/calculated/test_edge_counters.py]}
@@ -70,10 +71,12 @@ counters:
     proof: [tests/pipeline/windows/test_continuity.py::test_a_standby_that_started_later_learns_of_the_outage, tests/pipeline/windows/test_continuity.py::test_a_sum_with_late_remembers_the_outage]
   a sliding delta alarms after an outage only with proof: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_sliding_delta_alarms_after_an_outage_only_with_proof]}
   a backlog raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_backlog_gives_no_wrong_and_good_span_and_no_alarm]}
-  a leak within a backlog raises the alarm of a delta:
+  a leak within a backlog raises the alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_buffered_leaks.py]}
+  a backlog is marked although its device was never lost: {status: done, proof: [tests/pipeline/windows/test_buffered_leaks.py::test_a_backlog_is_marked_although_its_device_was_never_lost]}
+  a leak within a backlog raises every alarm:
     status: exempt
     risk: lost
-    when: "Without `late`, the readings that a device or broker has buffered count in the span in which they arrive, which is marked. A leak among them raises an alarm only if the average of the outage does, and after a crash perhaps not at all."
+    when: "Without `late`, buffered readings count in the span in which they arrive, which is marked. A leak among them raises the alarm of the `delta`, and of tags that use only it. Other tags and windows see the average of the outage. So does the `delta` after a reload within that span, and if only part of the leak was buffered."
     remedy: "Use `every` with `late`."
     why: "the spans in which they belong have been published"
   a crash in the first minute raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm]}
@@ -84,11 +87,10 @@ counters:
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "a leak on a meter at 0 gives the same readings"
   a sum of inner spans raises no alarm after a crash:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a crash, the `sum` of a `delta` of several meters can contain the increase of the downtime without knowing that it began in an earlier span. It is marked, but can raise a `high` alarm."
-    remedy: "Put the alarm on a `delta` with the longer span."
+    status: done
+    proof:
+      - tests/pipeline/windows/test_marks_and_alarms.py::test_a_sum_of_inner_spans_alarms_after_a_crash_only_with_proof
+      - tests/pipeline/windows/test_marks_and_alarms.py::test_a_span_that_the_history_completes_after_a_crash_knows_of_its_outage
   a too fast rise of one summed meter is marked: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_as_it_marks_its_meter]}
   a too fast rise of a summed meter is marked before it has shown its pace: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_before_its_meter_has_shown_a_pace]}
   an extreme counts the bound that its input showed: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_an_extreme_includes_the_bound_that_its_input_showed]}
@@ -99,12 +101,7 @@ counters:
     when: "While an input is bad, the marked value with which a calculated tag raises its alarm is a gap for all functions but `max` and `min`. These two count only a bound, not a result of `usable`. The window's own alarm can then be missing."
     remedy: "Put the alarm on the calculated tag."
   a tag with prev knows of that outage: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_tag_with_prev_alarms_after_an_outage_only_with_proof]}
-  every tag with prev knows of that outage:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The `delta` of the span that ends an outage contains all that was counted during it. A running average or a count with `prev` keeps that estimate in its later, good results, which can raise a `high` alarm. So can a tag with `prev` that has a `scan` or other inputs."
-    remedy: "Use a window such as `mean`, or put the alarm on a `delta` with the longer span."
+  an average, count or latch with prev keeps no estimate: {status: done, proof: [tests/pipeline/windows/test_estimates_in_prev.py]}
   a meter whose first reading is a wrong 0 is recognised:
     status: done
     proof: [tests/core/test_meter.py::test_a_total_that_only_rises, tests/pipeline/journal/queries/test_meter_pace.py::test_a_first_reading_of_zero_is_left_out_if_the_pace_contradicts_it]
@@ -131,10 +128,11 @@ counters:
     when: "A daily or batch counter that goes from about 0 to about its previous total in one step looks like the end of a dropout. A window or served counter then lacks that day or batch. It is marked only if the counter, or the sum that contains it, was lately seen to count a quarter of that within one span."
     remedy: "Use the device's lifetime counter, or a shorter `scan`."
     why: "a meter with a dropout gives the same readings"
+  a latch keeps a trip while another input is bad: {status: done, proof: [tests/pipeline/flow/calculated/test_group_alarms.py::test_a_latch_without_an_alarm_keeps_a_trip_while_another_input_is_bad]}
   alarms that the known inputs do not settle:
     status: exempt
     risk: lost
-    when: "While an input is bad, a calculated tag raises no `rate` alarm, and a latch without an alarm misses what happens meanwhile."
+    when: "While an input is bad, a calculated tag raises no `rate` alarm."
     remedy: "Use [`usable`](../connect/tags.md#bad-inputs), as in `max(usable(oven-*/temp))`."
   a span that ends just after a crash has the rise of the downtime:
     status: todo

@@ -45,7 +45,7 @@ def test_a_difference_of_readings_loses_nothing_in_an_outage(tmp_path):
     assert Run(tmp_path, ENERGY, WITH_OUTAGE).shown[37]["a/rise"] == (370, 0)
 
 
-def test_a_peak_with_prev_is_marked_while_it_is_the_increase_of_an_outage(tmp_path):
+def test_a_peak_with_prev_is_marked_while_an_outage_may_hide_a_higher_one(tmp_path):
     tags = {
         "a/used": "expr: delta(energy), every: 10s",
         "a/top": 'expr: "max(prev, used)", start: 0',
@@ -56,6 +56,6 @@ def test_a_peak_with_prev_is_marked_while_it_is_the_increase_of_an_outage(tmp_pa
         site.run(1, a=None if 15 < second < 45 else {"energy": 50_000 + min(second, 50)})
         if second == 65:
             site.restart()
-    assert (site.current("a/top"), site.current("a/billed")) == ((34, UNCERTAIN | PARTIAL), (50, 0))
+    assert (site.current("a/top"), site.current("a/billed")) == ((9, UNCERTAIN | PARTIAL), (50, 0))
     site.run(10, a={"energy": 50_100})
     assert site.current("a/top") == (50, 0)

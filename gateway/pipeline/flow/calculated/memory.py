@@ -215,7 +215,7 @@ class Memory:
         def result_of(prev: Value, before: Inputs, values: Inputs) -> Value:
             trial = copy(self)
             trial.result, trial.sample = prev, msgspec.structs.replace(self.sample, values=before)
-            value, quality = trial._evaluate(at, values, seconds, 0)
+            value, quality = trial._evaluate(at, values, seconds, 0)  # noqa: SLF001 - a copy of `self`
             return None if quality & BAD else value
 
         def step(prev: Value, factor: int) -> Value:

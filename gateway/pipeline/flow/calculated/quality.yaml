@@ -8,9 +8,10 @@ figures:
   events of several devices with the same time are one instant:
     status: done
     proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py, tests/simulation/gateway/test_summed_messages.py]
+  a tag learns how far apart such events arrive: {status: done, proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_a_tag_learns_how_far_apart_the_events_of_one_time_arrive]}
   events with the same time are one instant in any order of arrival:
     status: exempt
     risk: wrong
-    when: "Events with the same time are calculated one after the other if they arrive over 100 ms apart, if another reading of the tag's inputs comes between them, or if all inputs are in one device that sends them in separate messages. A sum or group signal then shows the state between them as good. Another reading also ends the wait of the calculated tags that the tag uses."
+    when: "Events with the same time are calculated one after the other if they arrive further apart than the tag has [learned to wait](../connect/tags.md#when-a-tag-is-calculated) since the start, which is at most 1 s. So they are if another reading of the tag's inputs, or the end of a replay, comes between them. A sum or group signal then shows the state between them as good. Another reading also ends the wait of the calculated tags that the tag uses."
     remedy: "Give the alarm an `on_delay`. Send a device's values that belong together in one message."
     why: "a longer wait would delay alarms, and reorder the readings"
