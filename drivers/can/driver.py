@@ -169,6 +169,8 @@ class CanDriver(DeviceCommands[Writable, None]):
         finally:
             self._timer.cancel()
             self._timer = None
+            for batch in self._held.take():  # even if storage is blocked, so that a loss of them is listed
+                self._sink.put(batch)
 
     def report(self, now_ns: int) -> LinkReport:
         """Return the status of the link and its devices."""

@@ -79,12 +79,7 @@ master as a driver:
   frozen totals stay in order if buffered events span several responses: {status: done, how: "with a scripted outstation", proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_buffer_that_needs_several_polls_precedes_the_current_total]}
   a polled total that may repeat the last period is marked, also after a restart: {status: done, proof: [tests/drivers/dnp3/polling/test_dnp3_frozen_totals.py::test_a_polled_total_that_equals_the_last_one_is_marked_also_after_a_restart]}
   the response to an integrity poll outlasts a full disk and a lost connection: {status: done, proof: [tests/simulation/gateway/test_stories.py::test_a_poll_response_outlasts_a_full_disk_and_a_lost_connection]}
-  the response to an integrity poll outlasts a stop on a full disk:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If the gateway stops while a full disk has paused the reading, the values of an integrity poll that it has not shown yet are lost. The outstation keeps its events, and the next start reads the current values."
-    remedy: "Let the outstation report these tags as events."
+  the response to an integrity poll outlasts a stop on a full disk: {status: done, proof: [tests/simulation/gateway/test_stories.py::test_a_poll_response_that_waits_for_a_full_disk_is_not_lost_at_a_stop]}
   stations in local time, in both roles: {status: done, proof: [tests/drivers/dnp3/test_dnp3_zone.py]}
   several connections on one listen port: {status: todo, kind: not-planned, why: "only one is served; the status of the other outstations names the waiting connections"}
   ranges with separate poll periods, frozen counters, deadbands: {status: done, how: "with the gateway's own outstation; no peer accepts deadbands", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}

@@ -38,7 +38,10 @@ class Sink(Protocol):
         ...
 
     def is_blocked(self) -> bool:
-        """Return whether the storage is full. Readers then pause, and must not call `put`."""
+        """Return whether the storage is full. Readers then pause, and must not call `put`.
+
+        A reader that stops still puts what it holds. If that cannot be stored, it is listed as a loss.
+        """
         ...
 
     def is_hurried(self) -> bool:

@@ -148,6 +148,7 @@ class Dnp3Driver:
                 await self.endpoint.keep_connected(self)
         finally:
             self._timer.cancel()
+            self._writer.close(self._clock.monotonic_ns())
 
     # --- status and requests ----------------------------------------------------------------------
 

@@ -167,8 +167,12 @@ class JournalWriter:
     def write_buffered(self, now_ns: int) -> None:
         """Write the buffered responses unless storage is blocked."""
         if not self._sink.is_blocked():
-            for held in self._held.take():
-                self._put(held.remote, [held.received], held.arrived_ns, now_ns - held.arrived_ns)
+            self._put_held(now_ns)
+
+    def close(self, now_ns: int) -> None:
+        """Write what no outstation resends, even if storage is blocked, so that a loss of it is listed."""
+        self.on_disconnect(now_ns)
+        self._put_held(now_ns)
 
     def on_deadline(self, now_ns: int) -> None:
         """Write the buffered responses and resume polling if storage has recovered."""
@@ -191,6 +195,10 @@ class JournalWriter:
                 remote.resume(now_ns, can_confirm=not self._has_pending_confirmations())
 
     # --- helpers --------------------------------------------------------------------------------------------
+
+    def _put_held(self, now_ns: int) -> None:
+        for held in self._held.take():
+            self._put(held.remote, [held.received], held.arrived_ns, now_ns - held.arrived_ns)
 
     def _put(
         self, remote: Device, received: Sequence[Received | QualityMark], arrived_ns: int, held_ns: int = 0

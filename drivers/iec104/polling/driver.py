@@ -160,6 +160,7 @@ class Iec104Driver:
                     group.create_task(connection.run(), name=f"{self.name} {connection.endpoint.address}")
         finally:
             self._timer.cancel()
+            self._writer.put_accepted(self._clock.monotonic_ns(), is_stopping=True)
 
     async def drain(self) -> None:
         """Stop data transfer and receive the frames in flight, which not every station would send again."""

@@ -110,12 +110,13 @@ class JournalWriter:
 
     # Writing to the journal
 
-    def put_accepted(self, now_ns: int) -> None:
+    def put_accepted(self, now_ns: int, *, is_stopping: bool = False) -> None:
         """Write the frames that were acknowledged on receipt.
 
-        They are kept, even across a disconnect, while storage is blocked.
+        They are kept, even across a disconnect, while storage is blocked. A stop writes them anyway, so that
+        a loss of them is listed.
         """
-        if self._accepted and self._sink.is_blocked():
+        if self._accepted and not is_stopping and self._sink.is_blocked():
             self._put_ns = now_ns + STORAGE_CHECK_NS
         elif self._accepted:
             accepted, self._accepted = self._accepted, []

@@ -382,3 +382,13 @@ def test_next_frame_after_read_now_is_reported_immediately() -> None:
                 await until(lambda: sink.last("speed") == (3, "good"))
 
     asyncio.run(main())
+
+
+def test_events_that_wait_for_storage_are_passed_on_at_a_stop(on_can0):
+    async def scenario(driver, protocol, can0, sink):
+        await until(lambda: can0.wires and driver.report(0).is_up)
+        sink.is_blocked = lambda: True
+        protocol.host.readings["fan"].event((0,), (2,), 0, 2000)
+        assert not [batch for batch in sink.batches if batch.kind is BatchKind.EVENT]
+
+    assert [batch.values for batch in on_can0(scenario).batches if batch.kind is BatchKind.EVENT] == [(2,)]

@@ -429,6 +429,19 @@ def test_acknowledge_on_receipt_never_waits_for_the_disk() -> None:
     driven(site("acknowledge: received"), script, shown=RecordingSink(commits=False))
 
 
+def test_frames_that_were_acknowledged_on_receipt_are_passed_on_at_a_stop(monkeypatch) -> None:
+    async def script(rig: Rig) -> None:
+        await wait_until_started(rig)
+        monkeypatch.setattr("drivers.iec104.polling.journal_writer.GATHER_NS", 10**10)
+        for number in (1.0, 2.0):
+            rig.station.peer.send(voltage(number))
+            await asyncio.sleep(1)
+        rig.shown.is_blocked = lambda: True
+        assert rig.shown.for_tag("voltage") == [(1.0, "good")]
+
+    assert driven(site("acknowledge: received"), script).shown.for_tag("voltage")[-1] == (2.0, "good")
+
+
 def test_acknowledge_on_receipt_waits_while_storage_is_blocked() -> None:
     async def script(rig: Rig) -> None:
         await wait_until_started(rig)

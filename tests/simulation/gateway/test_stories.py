@@ -68,6 +68,13 @@ def test_a_poll_response_outlasts_a_full_disk_and_a_lost_connection():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("steps", [("disk free",), ()], ids=["freed", "still full"])
+def test_a_poll_response_that_waits_for_a_full_disk_is_not_lost_at_a_stop(steps):
+    steps = ("disk fill", "wait 12", *steps, "gateway restart")
+    assert run(Story(19164, {"rtu": {}, "cloud": {}, "history": {}}, steps))[1] == []
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "site", "steps"),
     [
