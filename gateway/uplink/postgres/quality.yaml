@@ -52,12 +52,7 @@ uplink:
     when: "A current value that is reported again can be stored twice if it overtakes its original (`live_first`), and the uplink reconnects before it sends the original."
     remedy: "Query with `SELECT DISTINCT time, value`."
     why: "the table does not say which rows were repeats"
-  a row with a corrected time is stored once, whatever precedes its repeat:
-    status: exempt
-    risk: wrong
-    when: "If a power cut makes the gateway forget a correction of its clock, a value that was stored with the corrected time can be stored again with the uncorrected one."
-    remedy: "Select distinct `epoch`, `seq` and `repeat` for each tag."
-    why: "only the first batches of a connection search all history, because TimescaleDB reads each chunk for that"
+  a row with a corrected time is stored once, whatever precedes its repeat: {status: done, proof: [tests/uplink/postgres/test_postgres_duplicates.py::test_a_corrected_record_is_stored_once_although_the_new_backlog_of_another_rule_precedes_it]}
   wide rows from tags that arrive separately: {status: todo, kind: not-planned, why: "records are not joined; a triggered record gives complete rows"}
   one row for each message, also under kill -9: {status: done, proof: [tests/system/publishing/test_message_rows.py::test_each_message_is_a_row_despite_kills]}
   a crash does not repeat a record that waited for other tags: {status: done, proof: [tests/simulation/gateway/test_message_records.py::test_a_crash_as_a_waiting_record_is_delivered_does_not_repeat_it]}

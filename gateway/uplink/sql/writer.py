@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from typing import Final, TypeAlias
 
 from gateway.core.quality import DATED_LATER, POSSIBLE_REPEAT, REASON_NAMES
 from gateway.uplink.batching.sink import NotReadyError, Row, RowRejection
@@ -14,6 +14,8 @@ from gateway.uplink.sql.repeats import RepeatOrder, Stages
 from gateway.uplink.sql.rows import AlarmChange, RowData
 from gateway.uplink.sql.samples import Block, Samples, Tag
 from gateway.uplink.sql.wide_rows import Table, WideRow
+
+_Clock: TypeAlias = tuple[int, bool]  # an epoch, and whether its times are corrected
 
 
 class UnexpectedDuplicateError(Exception):
@@ -44,9 +46,10 @@ class Writer:
         # Skipping duplicates costs an extra search of the index for each sample. They follow a crash or a
         # lost response, so the search is omitted after a batch without any. The primary key still applies.
         self._expects_duplicates = True
-        # (epoch, whether its times are corrected) for which the search under any correction is omitted, as a
-        # batch had no duplicate. The running epoch has no corrected sample until its clock is synchronised.
-        self._without_duplicates: Final = {(run.epoch, False)}
+        # By epoch and whether its times are corrected: the tags for which the search under any correction is
+        # omitted, as a batch had no duplicate. That says nothing about the tags of another rule.
+        self._without_duplicates: Final[dict[_Clock, set[int]]] = {}
+        self._uncorrected_epoch: int | None = run.epoch  # the running one, until a sample of it is corrected
 
     async def write(self, rows: Sequence[Row[RowData]]) -> list[RowRejection[RowData]]:
         """Insert the rows that the database does not have yet. Return the outdated ones that do not fit."""
@@ -115,21 +118,35 @@ class Writer:
         for group in filter(None, (stages.early_repeats, plain, correctable, stages.repeats)):
             if group is plain:
                 lacks_tags |= await self._insert_plain(plain)
-            else:
-                lacks_tags |= await self._insert_checked(group, are_new=group is correctable)
+                continue
+            by_skip: dict[Skip, list[Block]] = {}
+            for block in group:
+                by_skip.setdefault(self._skip_for(block), []).append(block)
+            for skip, similar in by_skip.items():
+                lacks_tags |= await self._insert_checked(similar, skip, are_new=group is correctable)
         return lacks_tags
 
-    async def _insert_checked(self, blocks: Sequence[Block], *, are_new: bool) -> bool:
+    def _skip_for(self, block: Block) -> Skip:
+        if block.stamp.uncorrected_us is None or (clock := _clock(block)) == (self._uncorrected_epoch, False):
+            return Skip.SAME_READING
+        is_known = self._without_duplicates.get(clock, set()).issuperset(block.ids)
+        return Skip.SAME_READING if is_known else Skip.ANY_CORRECTION
+
+    async def _insert_checked(self, blocks: Sequence[Block], skip: Skip, *, are_new: bool) -> bool:
         """Insert samples that may be stored under another key. Unless they `are_new`, that is ordinary."""
-        stamps = [block.stamp for block in blocks if block.stamp.uncorrected_us is not None]
-        clocks = {(stamp.epoch, bool(stamp.time_quality & DATED_LATER)) for stamp in stamps}
-        skip = Skip.SAME_READING if clocks <= self._without_duplicates else Skip.ANY_CORRECTION
         stored, lacks_tags = await self._dialect.insert_samples(blocks, skip, self._run)
-        self._without_duplicates.difference_update([(epoch, not is_dated) for epoch, is_dated in clocks])
-        if are_new and stored < sum([len(block.ids) for block in blocks]):
-            self._without_duplicates.difference_update(clocks)
-        elif are_new:
-            self._without_duplicates.update(clocks)
+        has_duplicates = stored < sum([len(block.ids) for block in blocks])
+        for block in blocks:
+            if block.stamp.uncorrected_us is None:
+                continue
+            epoch, is_corrected = clock = _clock(block)
+            self._without_duplicates.pop((epoch, not is_corrected), None)
+            if is_corrected and epoch == self._uncorrected_epoch:
+                self._uncorrected_epoch = None
+            if are_new and has_duplicates:
+                self._without_duplicates.pop(clock, None)
+            elif are_new:
+                self._without_duplicates.setdefault(clock, set()).update(block.ids)
         return lacks_tags
 
     async def _insert_plain(self, blocks: Sequence[Block]) -> bool:
@@ -192,6 +209,10 @@ class Writer:
             warnings = table.time_warning(time_column, tags), table.mask_warning(similar[-1])
             self.warnings[table.quoted_name] = "; ".join(filter(None, warnings))
             await self._dialect.insert_rows(table, objects)
+
+
+def _clock(block: Block) -> _Clock:
+    return block.stamp.epoch, bool(block.stamp.time_quality & DATED_LATER)
 
 
 def _shape(row: WideRow) -> tuple[list[str], str]:

@@ -213,3 +213,16 @@ def test_records_that_return_with_another_time_after_a_crash_are_stored_once(
     write(first, [1, 2, 3])
     write(second, [2, 3, 4, 5] if first is CORRECTED else [5, 2, 3, 4])
     assert database.query(CONTENT) == [([1, 2, 3, 4, 5], [5])]
+
+
+def test_a_corrected_record_is_stored_once_although_the_new_backlog_of_another_rule_precedes_it(
+    database, make_driver
+):
+    def record(column, clock):
+        return batch_of(LAYOUTS[0], float(column), columns=(column,), epoch=3, seq=1 + column, **clock)
+
+    make_driver().open().write(record(1, CORRECTED))
+    driver = make_driver().open()
+    for column in (0, 1):
+        driver.write(record(column, UNSYNCHRONISED))
+    assert database.query(CONTENT) == [([0, 1], [0, 1])]
