@@ -35,7 +35,7 @@ def date_current_values(batch: Batch) -> Iterator[DatedPart]:
     unchanged: list[int] = []
     states: dict[int | None, list[int]] = {}  # by source time; a heartbeat has only None
     for row, (_, _, quality, source_ns) in enumerate(batch.rows()):
-        is_state = item_at(batch.recurrence, row) is Recurrence.STATE and is_current(quality)
+        is_state = _is_state(batch, row, quality)
         if is_state and (is_heartbeat or (source_ns is not None and source_ns < old_ns)):
             states.setdefault(None if is_heartbeat else source_ns, []).append(row)
         else:
@@ -69,6 +69,8 @@ class Heartbeats:
     """
 
     def __init__(self) -> None:
+        self.streams: Final[set[str]] = set()  # those with heartbeats in this run
+        self.unknown: Final[set[str]] = set()  # the streams whose last heartbeats a crash has made unknown
         self._newest: Final[TagHeartbeats] = {}
 
     def snapshot(self) -> TagHeartbeats:
@@ -79,6 +81,23 @@ class Heartbeats:
         """Continue from a snapshot."""
         self._newest.update(heartbeats)
 
+    def renew(self, stream: str, batch: Batch) -> Batch | None:
+        """Return a heartbeat for the states in a batch that an unknown heartbeat may hide, or None."""
+        if stream not in self.unknown or batch.confirmed is None or batch.kind is BatchKind.SNAPSHOT:
+            return None
+        known = self._newest.get((stream, batch.layout.device), {})
+        rows = [
+            row
+            for row, (point, _, quality, source_ns) in enumerate(batch.rows())
+            if source_ns is not None and point.tag not in known and _is_state(batch, row, quality)
+        ]
+        if not rows:
+            return None
+        heartbeat = _select(batch, rows)
+        heartbeat.kind, heartbeat.recurrence = BatchKind.SNAPSHOT, Recurrence.STATE
+        heartbeat.confirmed = batch.confirmed
+        return heartbeat
+
     def follow(self, stream: str, batch: Batch, *, can_replace: bool) -> list[Batch]:
         """Return the points to write after the batch. `can_replace`: a point replaces one with its time."""
         if batch.source_time_ns is None and batch.confirmed is None:
@@ -86,6 +105,7 @@ class Heartbeats:
         key = stream, batch.layout.device
         if batch.kind is BatchKind.SNAPSHOT:
             if batch.confirmed is not None:
+                self.streams.add(stream)
                 _remember(batch, batch.confirmed, self._newest.setdefault(key, {}))
             return []
         newest = self._newest.get(key)
@@ -116,15 +136,15 @@ def _remember(batch: Batch, confirmed: tuple[int, Quality], newest: dict[str, He
         last = newest.get(point.tag)
         if last is not None and last.time_ns > time_ns:
             continue  # a live heartbeat has overtaken this one
-        if (
-            source_ns is not None
-            and item_at(batch.recurrence, row) is Recurrence.STATE
-            and is_current(quality)
-        ):
+        if source_ns is not None and _is_state(batch, row, quality):
             earlier_ns: tuple[int, ...] = ()
             if last is not None and (last.time_quality, last.quality) == (time_quality, quality):
                 earlier_ns = (*last.earlier_ns, last.time_ns)[1 - HEARTBEATS_MAX :]
             newest[point.tag] = Heartbeat(time_ns, time_quality, quality, source_ns, earlier_ns)
+
+
+def _is_state(batch: Batch, row: int, quality: Quality) -> bool:
+    return item_at(batch.recurrence, row) is Recurrence.STATE and is_current(quality)
 
 
 def _select(batch: Batch, rows: list[int]) -> Batch:

@@ -38,7 +38,9 @@ class DistinctTimes:
     """
 
     def __init__(self) -> None:
-        self.has_whole_seconds = False  # an event has had a device time without a fraction
+        # Two events of a tag have had the same device time, or the same gateway time in different requests.
+        self.repeating_devices: Final[set[str]] = set()
+        self.has_coarse_times = False  # there was an event of such a device, or with a time in whole seconds
         self.epoch_after_crash = 0  # this run's, if the last times of the previous run are unknown
         self.crashes = 0  # of all earlier runs
         self._first_ns: Final[dict[Hashable, int]] = {}  # by series: its first such time in that case
@@ -50,6 +52,8 @@ class DistinctTimes:
     def copy(self) -> DistinctTimes:
         """Return a copy for `snapshot`, quickly."""
         copy = DistinctTimes()
+        copy.crashes = self.crashes
+        copy.repeating_devices.update(self.repeating_devices)
         copy._last.update(self._last)
         copy._uniform.update(self._uniform)
         return copy
@@ -111,6 +115,11 @@ class DistinctTimes:
             self._uniform[key] = batch, (common_ns,), (0,)
         return result
 
+    def on_divided_burst(self, device: str) -> None:
+        """Note that a request continues the events of one gateway time. A crash may replay only that part."""
+        self.repeating_devices.add(device)
+        self.has_coarse_times = True
+
     def _spread(self, key: tuple[str, str]) -> None:
         """Move an entry of `_uniform` to its tags. Their last time is the one that began the entry."""
         batch, times_ns, offsets_ns = self._uniform.pop(key)
@@ -145,9 +154,17 @@ class DistinctTimes:
             offset_ns = self.offset_ns(
                 series, time_ns, (value, quality), is_event=is_new, may_be_stored=is_old
             )
-            if is_new and source_ns is not None and not source_ns % NS_PER_S:
-                self.has_whole_seconds = True
-                if self.epoch_after_crash and source_ns <= self._first_ns.setdefault(series, source_ns):
+            if is_new and source_ns is not None and offset_ns > is_old:
+                self.repeating_devices.add(point.device)
+            is_whole = source_ns is not None and not source_ns % NS_PER_S
+            if is_new and (is_whole or point.device in self.repeating_devices):
+                self.has_coarse_times = True
+                may_collide = source_ns is not None or batch.epoch != self.epoch_after_crash
+                if (
+                    self.epoch_after_crash
+                    and may_collide
+                    and time_ns <= self._first_ns.setdefault(series, time_ns)
+                ):
                     offset_ns = self._pass_earlier_runs(series)
                     if batch.epoch != self.epoch_after_crash:  # it may be stored, with another offset
                         repeats.add(row)

@@ -18,6 +18,7 @@ uplink:
   a value is never stored without its quality: {status: done, proof: [tests/uplink/influx/test_partial_writes.py::test_a_value_is_never_stored_without_its_quality, tests/uplink/influx/test_influx_servers.py::test_a_value_is_set_aside_with_its_refused_quality]}
   heartbeats and old current values get the gateway's time: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_only_current_states_get_the_time_of_the_gateway]}
   a heartbeat does not hide a change with an earlier device time: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_heartbeat_does_not_hide_a_change_from_a_late_device_clock]}
+  no heartbeat from before a crash stays the latest point after a change: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_no_heartbeat_of_an_earlier_run_hides_the_current_state]}
   other points with the gateway's time after a change:
     status: todo
     kind: defect
@@ -35,12 +36,13 @@ uplink:
   equal timestamps across a restart, or with another time between them: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_equal_times_are_kept_across_a_restart_and_with_another_time_between, tests/uplink/influx/test_distinct_times.py]}
   50,000 values a second at a server that confirms once a second: {status: done, proof: [tests/simulation/gateway/test_slow_confirmations.py]}
   check warns of the limits of InfluxDB 3: {status: done, proof: [tests/uplink/http/test_http_config.py::test_check_warns_of_the_limits_of_influxdb_3]}
-  equal timestamps in whole seconds across a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
+  equal timestamps across a crash, in whole seconds or of a device that has repeated one: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
+  a burst of messages across a crash: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_crash_within_a_burst_of_messages_replaces_none_of_them]}
   other equal timestamps across a crash:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if eight other timestamps came between them. So it does if the gateway crashed between them, unless they are events with a time in whole seconds."
+    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if eight other timestamps came between them. So it does if the gateway crashed before it tried to send the later one, unless the time is in whole seconds, or the device has repeated a time before."
     remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
     why: "only a stop saves the last times, and an offset for every value would make each redelivery a second point"
   shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}

@@ -56,6 +56,7 @@ class Lines(msgspec.Struct, gc=False):
     is_retry: bool = False  # they were set aside before
     server_errors: int = 0
     if_expired: bytes = b""  # for a current state: the same values with the gateway's time
+    continues_burst: bool = False  # an earlier record of the device has the same gateway time
 
 
 class InfluxSink(PostingSink[Lines]):
@@ -153,21 +154,28 @@ class InfluxSink(PostingSink[Lines]):
             return [_row(topic, convert(topic, payload)) for topic, payload in record.messages()]
         batch, rows = record.batch, []
         for part, if_expired in date_current_values(batch) if batch.confirmed else ((batch, None),):
-            if text := _lines(record, self._times.separate(record.stream, part)):
+            if text := _lines(record, separated := self._times.separate(record.stream, part)):
                 rows.append(row := _row(batch.layout.device.encode(), text))
+                row.data.continues_burst = separated is not part and part.source_time_ns is None
                 if if_expired is not None:
                     row.data.if_expired = _lines(record, if_expired)
         if parts := self._heartbeats.follow(record.stream, batch, can_replace=not self.is_victoria):
             texts = [_lines(record, part) for part in parts]
             rows += [_row(batch.layout.device.encode(), text) for text in texts if text]
+        if (heartbeat := self._heartbeats.renew(record.stream, batch)) is not None:
+            record.batch = heartbeat
+            rows += self.encode(record)
         if rows:
             self._newest_row = rows[-1]
         return rows
 
     async def send(self, rows: Sequence[Row[Lines]]) -> Sequence[RowRejection[Lines]]:
         """Write the rows. A current state whose time is beyond the retention gets the gateway's time."""
-        if self._times_file is not None and self._times.has_whole_seconds:
-            await self._times_file.mark_outdated()
+        if self._times_file is not None:
+            for device, first in {row.target: row.data for row in reversed(rows)}.items():
+                if first.continues_burst:
+                    self._times.on_divided_burst(device.decode())
+            await self._times_file.mark_outdated(self._times, self._heartbeats)
         try:
             rejections = await self._send(rows)
         except BatchRejectedError as error:  # the engine divides the batch until one row remains

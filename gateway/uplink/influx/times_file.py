@@ -24,8 +24,10 @@ class _Contents(msgspec.Struct, frozen=True):
     version: int = 1
     times: list[tuple[tuple[str, str, str], UsedTimes]] = []
     heartbeats: list[tuple[tuple[str, str], dict[str, Heartbeat]]] = []
-    is_outdated: bool = False  # events with times in whole seconds were written later
+    is_outdated: bool = False  # events with coarse times were written later
     crashes: int = 0
+    repeating: list[str] = []  # see `DistinctTimes.repeating_devices`
+    later_heartbeats: list[str] = []  # the streams whose heartbeats were written later
 
 
 class TimesFile:
@@ -43,8 +45,8 @@ class TimesFile:
             empty=_Contents(),
         )
         self._ports: Final = ports
-        self._is_restored = self._is_outdated = False
-        self._crashes = 0
+        self._is_restored = False
+        self._marked: tuple[bool, int, int] | None = None
         self._stored: tuple[DistinctTimes, TagHeartbeats] | None = None
 
     async def restore(self, times: DistinctTimes, heartbeats: Heartbeats, streams: Container[str]) -> None:
@@ -59,18 +61,25 @@ class TimesFile:
         contents = loaded or _Contents()
         times.resume({key: used for key, used in contents.times if key[0] in streams})
         heartbeats.resume({key: tags for key, tags in contents.heartbeats if key[0] in streams})
-        times.crashes = self._crashes = contents.crashes + contents.is_outdated
+        heartbeats.unknown.update(stream for stream in contents.later_heartbeats if stream in streams)
+        times.repeating_devices.update(contents.repeating)
+        times.crashes = contents.crashes + contents.is_outdated
         if contents.is_outdated:
             times.epoch_after_crash = self._ports.position()[0]
         self._is_restored = True
 
-    async def mark_outdated(self) -> None:
-        """Let the next run know if this one crashes. Call it before events with coarse times are sent."""
-        if not self._is_outdated:
-            await self._ports.run_in_thread(
-                partial(self._file.save, _Contents(is_outdated=True, crashes=self._crashes))
+    async def mark_outdated(self, times: DistinctTimes, heartbeats: Heartbeats) -> None:
+        """Let the next run know what it lacks if this one crashes. Call it before lines are sent."""
+        marked = times.has_coarse_times, len(times.repeating_devices), len(heartbeats.streams)
+        if marked != self._marked and (times.has_coarse_times or heartbeats.streams):
+            contents = _Contents(
+                is_outdated=times.has_coarse_times or bool(times.epoch_after_crash),
+                crashes=times.crashes,
+                repeating=sorted(times.repeating_devices),
+                later_heartbeats=sorted(heartbeats.streams | heartbeats.unknown),
             )
-            self._is_outdated = True
+            await self._ports.run_in_thread(partial(self._file.save, contents))
+            self._marked = marked
 
     def note_stored(self, times: DistinctTimes, heartbeats: Heartbeats) -> None:
         """Record that the server has stored every record that these have seen."""
@@ -85,5 +94,10 @@ class TimesFile:
                 for key, used in times.snapshot().items()
             ]
             self._file.stage(
-                _Contents(times=texts, heartbeats=list(heartbeats.items()), crashes=self._crashes)
+                _Contents(
+                    times=texts,
+                    heartbeats=list(heartbeats.items()),
+                    crashes=times.crashes,
+                    repeating=sorted(times.repeating_devices),
+                )
             )

@@ -87,7 +87,8 @@ def test_a_paced_value_is_retained_after_a_crash(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("is_away", [False, True], ids=["delivered", "backlog"])
-def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_away):
+@pytest.mark.parametrize("fraction_s", [0, 0.5], ids=["whole seconds", "a device that repeats times"])
+def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_away, fraction_s):
     device = {
         "link": "line",
         "stale_after": "never",
@@ -115,7 +116,9 @@ def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_aw
     async def story():
         scanner = LineDevice()
         async with SmallSite(tmp_path, config).running({4001: scanner.serve, 8086: serve_database}) as site:
-            time_s = site.machine.clock.wall_ns() // 10**9
+            time_s = site.machine.clock.wall_ns() // 10**9 - fraction_s
+            if fraction_s:
+                await scanner.send(json.dumps({"code": 0, "at": time_s}))
             await scanner.send(json.dumps({"code": 1, "at": time_s}), wait_s=90)
             for code in (2, 3):
                 database["status"] = b"503 Away" if is_away else b"204 No Content"
@@ -128,8 +131,10 @@ def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_aw
                 await asyncio.sleep(90)
             await scanner.send(json.dumps({"code": 4, "at": time_s + 1}))
             await scanner.send(json.dumps({"code": 5, "at": time_s + 2}), wait_s=5)
-        assert [points[at] for at in sorted(points)] == [(n, is_away and n in {2, 3}) for n in range(1, 6)]
-        assert (min(points), max(points)) == (time_s * 10**9, (time_s + 2) * 10**9)
+        assert [points[at] for at in sorted(points)] == [
+            (n, is_away and n in {2, 3}) for n in range(0 if fraction_s else 1, 6)
+        ]
+        assert (min(points), max(points)) == (int(10 * time_s) * 10**8, int(10 * time_s + 20) * 10**8)
 
     run(story())
 

@@ -90,6 +90,22 @@ def test_equal_times_are_kept_across_a_restart_and_with_another_time_between(inf
     assert values == {10: 1, 11: 3, 12: 7, 20: 2, 21: 4, 22: 5, 30: 6}
 
 
+@pytest.mark.parametrize("confirmed", [0, 2], ids=["in one request", "divided"])
+def test_a_crash_within_a_burst_of_messages_replaces_none_of_them(influx, uplink, tmp_path, confirmed):
+    burst = [scan({"a": value}, kind=BatchKind.EVENT, epoch=1) for value in (1, 2, 3)]
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(*burst[:confirmed])
+        sender.deliver(*burst[confirmed:])
+        sender.sink._times_file.stage = lambda: None
+    with Sender(tmp_path, uplink) as sender:
+        sender.sink._times_file._ports.position = lambda: (2, 0)
+        sender.deliver(*burst[confirmed:], scan({"a": 4}, at=10**6, kind=BatchKind.EVENT, epoch=2))
+    rows = stored(influx, uplink, "a, a_q")
+    repeats = [{"a": 3, "a_q": "uncertain/possible-repeat"}] * bool(confirmed)
+    assert [rows[at] for at in sorted(rows)] == [{"a": 1}, {"a": 2}, {"a": 3}, *repeats, {"a": 4}]
+    assert max(rows) == 10**6
+
+
 @reaches("gateway.uplink.influx.current_values.HEARTBEATS_MAX")
 def test_a_late_change_corrects_the_heartbeats_after_it_also_after_a_restart(influx, uplink, tmp_path):
     marks = {"kind": BatchKind.SNAPSHOT, "source_time_ns": NOW_NS, "recurrence": Recurrence.STATE}
@@ -118,6 +134,23 @@ def test_only_current_states_get_the_time_of_the_gateway(influx, uplink, tmp_pat
     origins = [row["ts"] for row in influx.query("SELECT ts FROM press", uplink["database"])]
     assert origins == ["device", "gateway", "gateway"]
     assert {payload.split()[1] for payload, _ in sender.refused} == {b'total=3i,ts="device"'}
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_no_heartbeat_of_an_earlier_run_hides_the_current_state(influx, uplink, tmp_path, has_crashed):
+    def state(value, source, confirmed, kind):
+        marks = {"recurrence": Recurrence.STATE, "confirmed": (NOW_NS + confirmed, 0)}
+        return scan({"a": value}, at=confirmed, kind=kind, source_time_ns=NOW_NS + source, **marks)
+
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(state(1, 0, 50, BatchKind.SNAPSHOT))
+        if has_crashed:
+            sender.sink._times_file.stage = lambda: None
+    with Sender(tmp_path, uplink) as sender:
+        sender.deliver(state(2, 30, 60, BatchKind.EVENT))
+        assert max(stored(influx, uplink).items()) == (60 if has_crashed else 50, {"a": 2})
+        sender.deliver(scan({"a": 3}, at=70, kind=BatchKind.EVENT, source_time_ns=NOW_NS + 40))
+        assert max(stored(influx, uplink).items()) == (60 if has_crashed else 50, {"a": 3})
 
 
 def test_a_heartbeat_does_not_hide_a_change_from_a_late_device_clock(influx, uplink, tmp_path):
