@@ -34,10 +34,11 @@ webhooks:
     risk: wrong
     when: "If the disk fails during a webhook request, or fills up in the last moment before a crash, the request's values are published without a trace on the disk. After a restart, the sender's retry has no mark."
     remedy: "Send a serial number for a [unique column](../send/databases.md#one-row-per-message)."
+  a retry without a key is marked if the network has lost the response: {status: done, proof: [tests/drivers/http/test_http_webhook.py::test_a_retry_is_marked_if_the_network_has_lost_the_response]}
   duplicates of a retry without a key, after a lost response:
     status: exempt
     risk: wrong
-    when: "If the network loses a webhook's response, and the sender repeats the request without an `Idempotency-Key`, its values are passed on twice without a mark. Only an SQL database drops them, and only if the device has `time`."
+    when: "If a webhook's response is lost behind a proxy, in the sender, or by an immediate reset of the connection, and the sender repeats the request without an `Idempotency-Key`, its values are passed on twice without a mark. Only an SQL database drops them, and only if the device has `time`."
     remedy: "Send an `Idempotency-Key`, or a serial number for a [unique column](../send/databases.md#one-row-per-message)."
     why: "without a key, the retry of an answered request looks like a second event"
 

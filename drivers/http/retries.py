@@ -120,11 +120,12 @@ class Retries:
             attempt.number = self._number
 
     def end(self, attempt: Attempt, *, is_answered: bool) -> None:
-        """Note whether an attempt has had status 200."""
+        """Note whether an attempt has had status 200. Call it again if that response is lost."""
         progress = attempt.progress
         progress.is_open = False
         if not is_answered:
             progress.doubtful = max(progress.doubtful, progress.readings)
+            self._answers.pop(attempt.number, None)
             return
         progress.readings, progress.doubtful = _ALL, 0
         if attempt.number:

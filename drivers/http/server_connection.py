@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from drivers.http.lost_responses import LostResponses
 from gateway.aio.http.buffered_session import BufferedSession
 from gateway.aio.http.server_session import Fields, RequestHead
 from gateway.aio.server.listener import Connection
@@ -29,6 +30,7 @@ class Response(NamedTuple):
     status: int
     body: object
     fields: Fields = ()
+    on_lost: Callable[[], None] | None = None  # see `LostResponses`
 
 
 _STOPPING: Final = Response(503, {"error": "the link is stopping"}, [("Retry-After", "5")])
@@ -61,7 +63,13 @@ class ServerConnection(BufferedSession[Any]):
     """The `Owner` and the `Session` of a connection. It handles one request at a time."""
 
     def __init__(
-        self, connection: Connection, handler: Handler, *, tasks: asyncio.TaskGroup, clock: Clock
+        self,
+        connection: Connection,
+        handler: Handler,
+        *,
+        tasks: asyncio.TaskGroup,
+        clock: Clock,
+        lost: LostResponses | None = None,
     ) -> None:
         super().__init__(header_bytes_max=HEADER_BYTES_MAX, timeout_ns=REQUEST_TIMEOUT_NS, strict=True)
         self.session: Final = self
@@ -69,6 +77,7 @@ class ServerConnection(BufferedSession[Any]):
         self._handler: Final = handler
         self._tasks: Final = tasks
         self._clock: Final = clock
+        self._lost: Final = lost
         self._is_half_closed = False
 
     def _before_body(self, head: RequestHead) -> int | None:
@@ -111,6 +120,8 @@ class ServerConnection(BufferedSession[Any]):
             self._connection.flush()
             raise
         self._respond(response, close=self._is_half_closed)
+        if self._lost is not None and response.on_lost is not None and not self._is_half_closed:
+            self._lost.watch(self._connection, response.on_lost)
         if self._http.is_over:
             await self._connection.close()
         else:
@@ -146,3 +157,5 @@ class ServerConnection(BufferedSession[Any]):
     def link_down(self, reason: str) -> None:  # noqa: ARG002
         """Let a complete request finish: some senders close without waiting for the response."""
         self._is_half_closed = True
+        if self._lost is not None:
+            self._lost.on_closed(self._connection)

@@ -9,6 +9,7 @@ import hmac
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +19,7 @@ import msgspec
 
 from drivers.http.compression import decompress
 from drivers.http.link_plan import LinkPlan
+from drivers.http.lost_responses import LostResponses
 from drivers.http.models import webhook_path
 from drivers.http.read_only import ReadOnlyDriver
 from drivers.http.retries import Attempt, Retries
@@ -105,9 +107,12 @@ class Webhook(ReadOnlyDriver):
         self._warning = "", 0  # the text, and the monotonic time until which it is shown
         self._stalled_ns = -NS_PER_S  # the end of the last stall, during which requests waited unread
         self._tasks = asyncio.TaskGroup()
+        self._lost: Final = LostResponses(model.connections_max)
         self._listener: Final = Listener(
             parts.link.name, model.listen.host, model.listen.port, clock=clock,
-            accept=lambda connection: ServerConnection(connection, self, tasks=self._tasks, clock=clock),
+            accept=lambda connection: ServerConnection(
+                connection, self, tasks=self._tasks, clock=clock, lost=self._lost
+            ),
             over=Medium.TCP if tls is None else Medium.TLS, tls=tls,
             limits=Limits(
                 connections_max=model.connections_max, full=EvictionPolicy.DROP_IDLE, idle_ns=_IDLE_NS,
@@ -151,6 +156,7 @@ class Webhook(ReadOnlyDriver):
         try:
             async with self._tasks:
                 self._tasks.create_task(self._listener.serve())
+                self._tasks.create_task(self._lost.run())
                 if self._unsaved is not None:
                     self._retries.doubt(await self._unsaved.load())
                     self._tasks.create_task(self._unsaved.run(self._sink.is_blocked))
@@ -273,7 +279,8 @@ class Webhook(ReadOnlyDriver):
             response = await self._store(records, attempt, peer)
             has_timed_out = not key and has_closed() and self._is_late(began_ns)
             self._retries.end(attempt, is_answered=response.status == HTTPStatus.OK and not has_timed_out)
-            return response
+            on_lost = None if key else partial(self._retries.end, attempt, is_answered=False)
+            return response._replace(on_lost=on_lost)
         except PayloadError as error:
             return self.reject(413 if isinstance(error, TooLargeError) else 400, f"{path}: {error}", peer)
         finally:

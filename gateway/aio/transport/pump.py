@@ -21,6 +21,7 @@ from gateway.aio.transport.device_socket import GIVEN_UP, Attempt, DeviceSocket
 from gateway.aio.transport.error_text import explain
 from gateway.aio.transport.ip_bytes import ip_bytes
 from gateway.aio.transport.read_threshold import ReadThreshold
+from gateway.aio.transport.tcp_socket import TcpSocket
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.clock import Clock
 from gateway.core.contracts.gated_driver import NOT_ACTIVE
@@ -360,6 +361,13 @@ class Pump(Receiver):
                 transport.abort()
             # so that the owner is notified before this returns
             await asyncio.wait([self.lost], timeout=timeout_s)
+
+    def tcp_socket(self) -> TcpSocket | None:
+        """Return a new handle of an open TCP connection, which the caller must close, or else None."""
+        try:
+            return TcpSocket(self._socket.fileno()) if self._socket is not None and self._is_tcp else None
+        except OSError:  # no descriptor is free
+            return None
 
     @property
     def has_valid_input(self) -> bool:

@@ -109,6 +109,11 @@ class TcpSocket:
         # The backoff outlasts a recovery, until new data is acknowledged.
         return bool(info.retransmits or (info.backoff and self.unacknowledged_bytes()))
 
+    def end_output(self) -> None:
+        """Send the end of the stream, which the owner's close does not while this handle is open."""
+        with contextlib.suppress(OSError):  # the connection has ended
+            self._socket.shutdown(socket.SHUT_WR)
+
     def _info(self) -> _Info:
         size = _TCP_INFO.size
         try:

@@ -3,10 +3,12 @@
 import asyncio
 import base64
 import gzip
+import time
 from urllib.parse import quote
 
 import pytest
 
+from driver_conformance.packet_loss import PacketLoss
 from drivers.http import retries
 from gateway.aio.tls import verifying_context
 from gateway.core import quality as q
@@ -235,12 +237,38 @@ def test_a_retry_with_an_idempotency_key_continues_after_the_stored_records(tmp_
     in_virtual_time(main)
 
 
+@pytest.mark.parametrize("connection", ["keep-alive", "close"])
+def test_a_retry_is_marked_if_the_network_has_lost_the_response(tmp_path, connection):
+    data = request({"flow": 1}, headers=f"{BEARER}Connection: {connection}\r\n")
+
+    async def main():
+        async with running(tmp_path, WEBHOOK, TANK) as (driver, disk, _):
+            async with connected(driver) as (reader, writer):
+                writer.write(data)
+                await read_response(reader)
+                assert connection == "keep-alive" or not await reader.read()
+            async with connected(driver) as (_, writer):
+                loss = PacketLoss(writer)
+                writer.write(data)
+                async with asyncio.timeout(30):
+                    while len(disk.batches) < 2 or driver._lost._watches:
+                        time.sleep(0.02)  # noqa: ASYNC251 - the kernel's time is real
+                        await asyncio.sleep(0.02)
+                loss.end()
+            for _ in range(2):
+                await send(driver, data)
+            qualities = [batch.quality_column()[0] for batch in disk.batches]
+            assert qualities == [q.GOOD, q.GOOD, q.as_possible_repeat(q.GOOD), q.GOOD]
+
+    in_virtual_time(main)
+
+
 def test_readings_are_marked_if_their_body_is_known_or_they_precede_the_start(tmp_path):
     async def main():
         async with running(tmp_path, WEBHOOK, {"tank": {**TANK["tank"], "time": "t"}}) as (driver, disk, _):
             now_s = driver._clock.wall_ns() // 10**9 + 1
             for times in ([now_s], [now_s], [now_s + 1], [now_s - 9, now_s - 9]):
-                await send(driver, request([{"flow": 1, "t": time} for time in times]))
+                await send(driver, request([{"flow": 1, "t": at_s} for at_s in times]))
             marked = [batch.recurrence is Recurrence.PAST for batch in disk.batches]
             assert marked == [False, True, False, True, False]
 
