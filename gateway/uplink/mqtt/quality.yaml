@@ -99,7 +99,7 @@ faults:
     status: todo
     kind: defect
     risk: lost
-    when: "If a broker loses its retained messages, the gateway restores them only after a reconnect. The topic of a record, or of a tag whose last message came before the gateway's start, stays empty until its next value. Connected subscribers get polled values again after each reconnect."
+    when: "If a broker loses its retained messages, the gateway restores them only after a reconnect. The topic of a record, or of a tag whose last message came before the gateway's start, stays empty until its next value. Connected subscribers get polled values again after each reconnect. With `format: raw`, a restored message has no mark."
     remedy: "Turn on the broker's persistence. Do not set `retain` if subscribers act on each message."
     why: "such a tag has no value in the gateway either"
   rejected messages are resent to a corrected topic: {status: todo, kind: not-planned, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
