@@ -14,10 +14,11 @@ def broker_connection(*, endpoint, session, clock, password=lambda: None):
     return BrokerConnection(name="u", endpoint=endpoint, session=session, clock=clock, password=password)
 
 
-def uplink_ports(refused=None):
+def uplink_ports(refused=None, **ports):
     """Return the ports that the uplink itself calls. The others are None."""
     unused = {field.name: None for field in msgspec.structs.fields(UplinkPorts) if field.required}
-    return UplinkPorts(**unused | {"caught_up": lambda: True, "tell_again": lambda: None, "refused": refused})
+    used = {"caught_up": lambda: True, "tell_again": lambda: None, "refused": refused}
+    return UplinkPorts(**unused | used | ports)
 
 
 def mqtt_uplink(

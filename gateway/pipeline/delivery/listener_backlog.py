@@ -30,6 +30,7 @@ class ListenerState(msgspec.Struct, frozen=True, array_like=True):
 
     session: int | None = None  # None while the listener is offline
     missed_upto: Position = _START  # the waiting records up to here must be sent again
+    is_unseen: bool = False  # it was never online here, so it may be retired and is owed nothing
 
 
 class _Sample(NamedTuple):
@@ -92,17 +93,17 @@ class ListenerBacklog:
         self.lane: Final = lane
         self.cursor: Final = cursor
         self.listener: Final = listener
-        self.session, self.missed_upto = state.session, state.missed_upto
+        self.session, self.missed_upto, self.is_unseen = state.session, state.missed_upto, state.is_unseen
         self.rule_outbox: Outbox | None = None  # None if the rule was removed
         self._journal: Final = journal
         self._samples: Final[deque[_Sample]] = deque()
         self._repetition: tuple[Outbox, _Progress] | None = None
-        cursor.is_spare = not self.has_missed
+        cursor.is_spare = self.is_unseen or not self.has_missed
 
     @property
     def state(self) -> ListenerState:
         """The state to store."""
-        return ListenerState(self.session, self.missed_upto)
+        return ListenerState(self.session, self.missed_upto, self.is_unseen)
 
     @property
     def has_missed(self) -> bool:
@@ -128,7 +129,7 @@ class ListenerBacklog:
         """Record the listener's session, or None if it is offline. Return whether that is a change."""
         if session == self.session:
             return False
-        self.session = session
+        self.session, self.is_unseen = session, False
         self.mark_missed()
         return True
 
@@ -138,7 +139,7 @@ class ListenerBacklog:
         if (leader := self.cursor.leader) is not None:
             sent += [*(upto for _, upto in leader.ranges), *leader.in_doubt()]
         self.missed_upto = max(self.missed_upto, *sent)
-        self.cursor.is_spare = False
+        self.cursor.is_spare = self.is_unseen
         self._samples.clear()
         self.close()
 
@@ -158,7 +159,7 @@ class ListenerBacklog:
             sample = self._samples.popleft()
             cursor.acknowledge_slices(_START, sample.repeated)
             cursor.acknowledge_slices(self.missed_upto, sample.sent)
-        cursor.is_spare = not self.has_missed
+        cursor.is_spare = self.is_unseen or not self.has_missed
         if cursor.is_spare:
             self.close()
 

@@ -37,6 +37,9 @@ _log = logging.getLogger("gateway.uplink")
 # Limit (Sparkplug): Hosts for which one uplink keeps the values that they miss.
 # Beyond: Further hosts get only the values that are sent while they are online. This is logged.
 LISTENERS_MAX: Final = 16
+# Limit (Sparkplug): Age of the values that are kept for a host that was only ever seen offline.
+# Beyond: Older values are dropped without a report, because the host may be retired.
+UNSEEN_KEEP_NS: Final = 86_400 * NS_PER_S
 # A broker that lost power together with a listener still shows it as online. It has this long to return.
 _RETURN_S: Final = 900
 _CONFIRM_EVERY_S: Final = 5
@@ -93,19 +96,21 @@ class Listeners:
                 listener = name.removeprefix(f"{stream} (host ")[:-1]
                 if saved is not None and name == _cursor_name(stream, listener):
                     state = stored.get(_state_key(lane, saved), ListenerState())
-                    cursor = self.cursor(stream, listener, lane, limits=saved)
+                    cursor = self.cursor(stream, listener, lane, limits=saved, is_unseen=state.is_unseen)
                     backlog = ListenerBacklog(self.journal, lane, cursor, listener, state)
                     if state.session is None:
                         backlog.mark_missed()
                     yield backlog
 
-    def cursor(self, stream: str, listener: str, lane: Priority, *, limits: Cursor) -> Cursor:
+    def cursor(
+        self, stream: str, listener: str, lane: Priority, *, limits: Cursor, is_unseen: bool
+    ) -> Cursor:
         """Return a listener's cursor for a stream. It never makes the reading pause."""
         cursor = self.journal.cursor(
             _cursor_name(stream, listener),
             lane=lane,
             streams=frozenset({stream}),
-            keep_ns=limits.keep_ns,
+            keep_ns=min(limits.keep_ns, UNSEEN_KEEP_NS) if is_unseen else limits.keep_ns,
             max_bytes=limits.max_bytes,
             full=OverflowPolicy.DROP_OLDEST,
         )
@@ -206,12 +211,17 @@ class UplinkListeners:
         self._open_outbox = partial(owner.open_outbox, lambda: None)
         self._silence_ns = 0
         self._present: dict[str, int] | None = None  # the sessions seen on this connection, if there is one
+        self._offline: set[str] = set()  # those that the broker had stored as offline
         self._absent_s: dict[str, int] = {}
         self._doubt_s: dict[str, int] = {}  # how long each present one may still turn out to be gone
 
     def names(self) -> list[str]:
         """Return the listeners that have a backlog, even an empty one."""
         return sorted({backlog.listener for backlog in self.backlogs})
+
+    def _seen(self) -> set[str]:
+        """Return those of `names` that have been online."""
+        return {backlog.listener for backlog in self.backlogs if not backlog.is_unseen}
 
     # The `ListenerQueue` protocol
 
@@ -223,7 +233,7 @@ class UplinkListeners:
 
     def online(self) -> None:
         """As `ListenerQueue.online`."""
-        self._present = {}
+        self._present, self._offline = {}, set()
 
     def offline(self) -> None:
         """As `ListenerQueue.offline`."""
@@ -242,7 +252,9 @@ class UplinkListeners:
         if session is None:
             present.pop(listener, None)
             self._doubt_s.pop(listener, None)
-        elif len({*self.names(), *present, listener}) <= LISTENERS_MAX:
+            if is_stored and len({*self.names(), *self._offline, listener}) <= LISTENERS_MAX:
+                self._offline.add(listener)
+        elif len({*self._seen(), *present, listener}) <= LISTENERS_MAX:
             present[listener] = session
             self._doubt_s[listener] = _RETURN_S if is_stored else 0
         else:
@@ -269,7 +281,7 @@ class UplinkListeners:
 
     def follow_rules(self) -> None:
         """Give each listener a backlog for each rule that stores all its values."""
-        if not (self.backlogs or self._present):
+        if not (self.backlogs or self._present or self._offline):
             return
         rules = {(item.stream.name, item.lane): item for item in self.rules}
         complete = {
@@ -277,7 +289,9 @@ class UplinkListeners:
             for key, item in rules.items()
             if item.lane is not Priority.SPILLED and item.cursor.full is not OverflowPolicy.THIN
         }
-        sessions = {item.listener: item.session for item in self.backlogs} | (self._present or {})
+        sessions: dict[str, int | None] = dict.fromkeys(sorted(self._offline))
+        sessions |= {item.listener: item.session for item in self.backlogs} | (self._present or {})
+        seen = {*self._seen(), *(self._present or ())}
         known = {(item.listener, item.stream, item.lane): item for item in self.backlogs}
         for backlog in known.values():
             backlog.rule_outbox = None
@@ -290,11 +304,11 @@ class UplinkListeners:
                 # The previous release would report the cursor as a backlog that nobody delivers.
                 if existing is None and (is_on_probation() or not rule.cursor.is_configured):
                     continue
-                cursor = self._owner.cursor(stream, listener, lane, limits=rule.cursor)
+                is_unseen = listener not in seen
+                cursor = self._owner.cursor(stream, listener, lane, limits=rule.cursor, is_unseen=is_unseen)
                 if existing is None:
-                    existing = ListenerBacklog(
-                        self._owner.journal, lane, cursor, listener, ListenerState(session)
-                    )
+                    state = ListenerState(session, is_unseen=is_unseen)
+                    existing = ListenerBacklog(self._owner.journal, lane, cursor, listener, state)
                     self.backlogs.append(existing)
                     self._owner.save()
                 existing.rule_outbox = rule.outbox
@@ -303,7 +317,7 @@ class UplinkListeners:
         """Release what the listeners have, and remove the empty backlogs of removed rules."""
         present = self._present or {}
         self._doubt_s = {name: max(0, self._doubt_s[name] - _CONFIRM_EVERY_S) for name in present}
-        if present.keys() - self.names():
+        if {*present, *self._offline}.difference(self.names()):
             self.follow_rules()
         configured = {(item.stream.name, item.lane) for item in self.rules if item.cursor.is_configured}
         for backlog in list(self.backlogs):
@@ -319,7 +333,7 @@ class UplinkListeners:
         is_observed = self._present is not None or not self.is_configured
         self._absent_s = {
             name: self._absent_s.get(name, 0) + _CONFIRM_EVERY_S * is_observed
-            for name in self.names()
+            for name in sorted(self._seen())
             if name not in present and (is_serving or not self.is_configured)
         }
 
@@ -336,6 +350,7 @@ class UplinkListeners:
         """
         backlogs = [item for item in self.backlogs if item.listener == listener]
         records = sum(map(self._remove, backlogs))
+        self._offline.discard(listener)
         self.follow_rules()
         for lane in sorted({item.lane for item in backlogs}, key=lambda lane: lane.name):
             is_saved = asyncio.Event()

@@ -19,6 +19,7 @@ UNVERIFIED: Final = (
     "delivery is not verified, and the broker may drop data silently; `echo: true` verifies it"
 )
 _HEADER_BYTES: Final = 64  # more than the headers and properties of a PUBLISH
+RECEIVABLE_BYTES: Final = Settings(client_id="").maximum_packet_size - _HEADER_BYTES
 
 
 class Echoes:
@@ -39,7 +40,6 @@ class Echoes:
         self.is_birth_pending = False
         self._birth: Final = self.filters[0]
         self._prefixes: Final = tuple(name.removesuffix("+") for name in self.filters[1:])
-        self._receivable_bytes: Final = Settings(client_id="").maximum_packet_size - _HEADER_BYTES
         # Topics and hashes of payloads. The uplink's window limits their number.
         self._sent: Final[set[tuple[str, int]]] = set()  # sent after the current round trip began
         self._due: Final[set[tuple[str, int]]] = set()  # sent before the current round trip began
@@ -68,7 +68,7 @@ class Echoes:
     def sent(self, topic: bytes, payload: bytes) -> None:
         """Expect the echo of a message, unless it is too large to be received."""
         name = topic.decode()
-        if self._is_subscribed(name) and len(topic) + len(payload) <= self._receivable_bytes:
+        if self._is_subscribed(name) and len(topic) + len(payload) <= RECEIVABLE_BYTES:
             self._sent.add((name, hash(payload)))
             self.is_birth_pending |= name == self._birth
 

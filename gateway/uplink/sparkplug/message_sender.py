@@ -16,6 +16,7 @@ from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.congestion_window import CongestionWindow
 from gateway.uplink.mqtt.broker import BrokerConnection
 from gateway.uplink.rate_limiter import RateLimiter
+from gateway.uplink.sparkplug.data_probe import DataProbe
 from gateway.uplink.sparkplug.echo import Echoes
 from gateway.uplink.sparkplug.hosts import Hosts
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, metric_bytes_max
@@ -44,6 +45,7 @@ class MessageSender:
         forbidden: ForbiddenDevices,
         refused: RejectedStore | None,
         echoes: Echoes | None,
+        probe: DataProbe | None,
         counters: Counters,
         wake: Callable[[], None],
     ) -> None:
@@ -53,7 +55,6 @@ class MessageSender:
         self.congestion_window: Final = CongestionWindow()
         self.timer: DeadlineTimer | None = None  # calls `send`; the uplink sets it while it runs
         self.has_sent_death = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
-        self.data_messages = 0  # records published as DDATA
         self.refusal = ""  # why the births cannot be sent
         self._endpoint: Final = connection.endpoint
         self._session: Final = connection.session
@@ -64,6 +65,7 @@ class MessageSender:
         self._held: Final = held
         self._forbidden: Final = forbidden
         self._echoes: Final = echoes
+        self._probe: Final = probe
         self._is_data_echoed: Final = settings.needs_echo
         self._rate_limiter: Final = settings.rate_limiter
         self._counters: Final = counters
@@ -148,6 +150,9 @@ class MessageSender:
                 return False
             if self._forbidden.is_one_at_a_time and (self._forbidden.alone or self._is_round_trip_pending):
                 return False
+            now_ns = self._clock.monotonic_ns()
+            if self._probe is not None and not self._probe.may_send(topic, now_ns):
+                return False
             if not self._session.publish(topic, payload, qos=0, retain=False, token=None):
                 return False
             if self._forbidden.is_one_at_a_time:
@@ -155,7 +160,6 @@ class MessageSender:
             if (entry is None or self._is_data_echoed) and self._echoes is not None:
                 self._echoes.sent(topic, payload)
             self.out.popleft()
-            now_ns = self._clock.monotonic_ns()
             self.congestion_window.sent(len(topic) + len(payload), now_ns)
             if self._rate_limiter is not None:
                 self._rate_limiter.spend(1, len(topic) + len(payload), now_ns)
@@ -163,7 +167,9 @@ class MessageSender:
             if entry is not None:
                 entry.outbox.sent_bytes += len(topic) + len(payload)
                 self.unconfirmed.append(entry)
-                self.data_messages += 1
+                if self._probe is not None:
+                    number = self._counters.acknowledged + len(self.unconfirmed)
+                    self._probe.sent(topic, payload, entry.stream, number)
         return self._session.state is State.CONNECTED
 
     def _is_due(self, rate_limiter: RateLimiter) -> bool:

@@ -27,10 +27,11 @@ uplink:
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
   by default, rules that forbid DDATA or change during a connection are reported: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/simulation/gateway/test_host_gaps.py]}
+  by default, forbidden DDATA of a single device is a listed loss: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py::test_forbidden_data_of_one_device_is_a_listed_loss]}
   by default, values that the rules forbid as DDATA are kept:
     status: exempt
     risk: lost
-    when: "If the broker's access rules allow births but forbid DDATA, the values are lost. The status reports that within 12 minutes, unless the DDATA of another device passes. It is only a note if the broker has never echoed DDATA and no host requests rebirths."
+    when: "If the broker's access rules allow births but forbid DDATA, the values are lost. Within 12 minutes, once a device has sent two more messages, that is listed as a loss. It is only a note if the broker has never echoed any DDATA and no host requests rebirths."
     remedy: "Set [`echo: true`](../send/sparkplug.md#access-rules), which doubles the traffic."
     why: "QoS 0 has no acknowledgement, and a missing echo of DDATA may only mean that the node cannot read it"
   without read access, a single forbidden topic is detected:
@@ -53,10 +54,11 @@ uplink:
   over MQTT 3.1.1: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
   killing the broker loses no data if there is a primary host: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
   values wait for a host that is not the primary host: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py, tests/system/publishing/test_tahu.py]}
+  values wait for a host that left before the first start: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py::test_a_host_that_left_before_the_first_start_gets_its_values_and_raises_no_alarm]}
   values wait for every absent host:
     status: exempt
     risk: lost
-    when: "Nothing is kept for a host whose online STATE this gateway has not seen: one that publishes none, one that the access rules hide, or one that left before the first start or a takeover. A host that loses power together with its broker, and returns over 15 minutes after it, gets only the last `host_silence`. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
+    when: "Nothing is kept for a host that publishes no STATE, or whose STATE the access rules hide. One that this gateway has only seen offline gets at most the last 24 hours since it first saw that. A host that loses power together with its broker, and returns over 15 minutes after it, gets only the last `host_silence`. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
     remedy: "Set [`primary_host`](../send/sparkplug.md#outages) on the uplink."
 
 payload:

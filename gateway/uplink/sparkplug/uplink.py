@@ -43,7 +43,7 @@ from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
-from gateway.uplink.sparkplug.data_probe import DataProbe
+from gateway.uplink.sparkplug.data_probe import DataProbe, data_filter
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
 from gateway.uplink.sparkplug.hosts import Hosts
@@ -149,11 +149,14 @@ class SparkplugUplink:
         # A request of its own, so that a broker that disconnects on it still grants the others.
         self._host_filters: Final = () if hosts is None else (hosts.filter,)
         optional = deaths + self._host_filters + (() if settings.needs_echo else own_topics)
-        self._probe: Final = (
-            None if storage.echo_history is None else DataProbe(node.address, storage.echo_history, session)
-        )
-        optional += () if self._probe is None else (self._probe.filter,)
+        history = storage.echo_history
+        optional += () if history is None else (data_filter(node.address),)
         self._subscriptions: Final = Subscriptions(name, session, len(self._filters), optional=optional)
+        self._probe: Final = (
+            None
+            if history is None
+            else DataProbe(node.address, history, session, self._subscriptions, ports.counts)
+        )
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
         self._held: Final = UnconfirmedDeliveries(settings.hold_ns)
         self._host_silence_ns: Final = settings.host_silence_ns
@@ -171,6 +174,7 @@ class SparkplugUplink:
             forbidden=self._forbidden,
             refused=ports.refused,
             echoes=self._echoes,
+            probe=self._probe,
             counters=self.counters,
             wake=self.wake,
         )
@@ -535,7 +539,7 @@ class SparkplugUplink:
     def _check_online(self, now_ns: int) -> None:
         self._forbidden.check(now_ns)
         if self._probe is not None and self._echoes is not None and not self._echoes.remark:
-            self._probe.each_second(self._subscriptions, self._sender.data_messages, now_ns)
+            self._probe.each_second(self.counters.acknowledged)
         if self._hosts is not None:
             self._hosts.each_second()
         if not self.node.is_host_doubtful:

@@ -56,6 +56,10 @@ class Site:
         receivers = (await self.world.machine.request("GET", "/v1/status")).json()["receivers"]
         return sum(account["waiting"] for account in receivers if account["name"].endswith("(host scada)"))
 
+    async def losses(self):
+        losses = (await self.world.machine.request("GET", "/v1/losses")).json()["losses"]
+        return [(loss["kind"], loss["reason"]) for loss in losses]
+
     def missing(self, before_s):
         sent = {n for n, value in self.trace.values.items() if value.sent_s and value.sent_s[0] < before_s}
         return sent - {arrival.number for arrival in self.trace.arrivals if arrival.receiver == "scada"}
@@ -163,8 +167,10 @@ def test_dropped_data_is_a_warning_and_missing_read_access_only_a_note(start, mo
                 site.request_rebirth()
             assert {sample.components["uplink/scada"][0] for sample in site.trace.samples[2:]} == {"ok"}
             assert "let this client write and read" in site.trace.samples[-1].components["uplink/scada"][1]
+            assert not await site.losses()
             site.forbidden = "DDATA"
             await site.do("wait 100")
+            assert await site.losses() == [("rule", "rejected")]
             state, reason = site.trace.samples[-1].components["uplink/scada"]
             assert (state, reason.partition(":")[0]) == ("degraded", "values are being lost")
             site.forbidden = None

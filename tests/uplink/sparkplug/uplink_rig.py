@@ -271,7 +271,15 @@ class Journal(FakeOutbox):
 
 @contextlib.asynccontextmanager
 async def node(
-    path, broker, packet_bytes_max=100_000, link=None, *, hold_ns=0, needs_echo=False, echo_history=None
+    path,
+    broker,
+    packet_bytes_max=100_000,
+    link=None,
+    *,
+    hold_ns=0,
+    needs_echo=False,
+    echo_history=None,
+    **ports,
 ):
     async with rejected_store(path) as store:
         backoff, outbox = Backoff(first_s=1, limit_s=60), Journal()
@@ -297,7 +305,7 @@ async def node(
                 has_more_brokers=False,
                 needs_echo=needs_echo,
             ),
-            uplink_ports(store),
+            uplink_ports(store, **ports),
             node=EdgeNode(Address("g", "n"), primary_host=None, layouts={}),
             plant=FakePlant(),
             commands=RecordedCommands(),
