@@ -23,7 +23,7 @@ from gateway.cluster.storage.sites.changes.arbiter import LocalChange
 from gateway.cluster.storage.sites.changes.chunks import locked_until_ms
 from gateway.cluster.storage.sites.changes.comparison import REQUEST_TIMEOUT_S, differences
 from gateway.cluster.storage.sites.changes.recorder import ChangeRecorder, Pending, pack_batches
-from gateway.cluster.storage.sites.changes.records import Content, Version
+from gateway.cluster.storage.sites.changes.records import Content, Version, digest_of
 from gateway.cluster.storage.sites.changes.rules import PLAIN, KeyRule
 from gateway.cluster.storage.sites.changes.table import ChangeEntry
 from gateway.cluster.storage.sites.changes.versioning import vectors, versions
@@ -126,13 +126,17 @@ class ForgottenDeletions:
         return not is_locked and 0 < written_ms <= newest_purged(times, [key])
 
     def _is_unknown(self, rule: KeyRule, entry: ChangeEntry, remote: Version) -> bool:
-        """Return whether a site has no record of a key, or one that began anew."""
+        """Return whether a site has no record of a key, a deletion that has not seen it, or one begun anew.
+
+        Such a deletion comes from an earlier restore, and has taken the place of the purged one.
+        """
         if not remote.paths:
             return not entry.record.is_removed or entry.record.version.is_in_conflict
         local, remote = vectors.align(entry.record.version, remote, self._recorder.retired.read())
-        return (
-            rule.kind == PLAIN and not versions.covers(remote, local) and not versions.covers(local, remote)
-        )
+        if versions.covers(remote, local):
+            return False
+        is_deleted = remote.last.value == digest_of(Content()) and not entry.record.is_removed
+        return is_deleted or (rule.kind == PLAIN and not versions.covers(local, remote))
 
     async def _set_aside(self, entries: Mapping[bytes, ChangeEntry], known: Mapping[bytes, Version]) -> None:
         recorder = self._recorder

@@ -115,6 +115,29 @@ def test_writes_of_a_restored_site_that_is_alone_stay_and_an_empty_site_passes_n
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("forgetful")
+@pytest.mark.parametrize("options", [{"lead": ""}, {}, {"lead": "", "all_or_none": True}], ids=str)
+def test_key_stays_deleted_if_two_sites_are_restored_in_turn(options) -> None:
+    """The first restore leaves a deletion that has not seen the value in the second backup."""
+
+    async def story(sites):
+        await sites.write("north", Put(A, b"older"))
+        await sleep(5)
+        if options == {"lead": ""}:  # the backup holds a deletion, but not yet its record
+            await write(sites["south"], Delete(A))
+        first = sites["south"].engine.store.encode()
+        await sleep(5)
+        second = await backup_with_a_forgotten_key(sites, "north")
+        for name, backup in (("south", first), ("north", second)):
+            await sites.restore(name, backup)
+            await sleep(40)
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{B: b"old"}] * 2
+
+    agreement_rig.play(story, **options)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("forgetful")
 def test_restart_sets_no_undelivered_key_aside() -> None:
     async def story(sites):
         await backup_with_a_forgotten_key(sites, "north")
