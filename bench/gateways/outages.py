@@ -22,11 +22,11 @@ from gateway.aio.server.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.sites.agent import election_operations
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.changes.records import RECEIVED
 from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute, site_name
-from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.features.demo.ports import free_port
 from tests.cluster.storage.sites.wan_link import WanLink
@@ -193,7 +193,7 @@ class _InMemorySite:
 
     async def start_replication(self, other: str, address: str) -> None:
         """Start replicating to the other site."""
-        result = await self.engine.change(Put(AGENT, b"1"))
+        result = await self.engine.change(Transaction((), election_operations(b"1", "bench", SystemClock())))
         await self.copy.wait_for_revision(result.revision)
         store = AgentStore(self.engine, self.copy, term=result.revision)
         host, _, port = address.rpartition(":")

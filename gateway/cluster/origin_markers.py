@@ -31,7 +31,7 @@ class Marker(msgspec.Struct, frozen=True, array_like=True):
     """The start of an origin."""
 
     since_ms: int
-    revision: int = 0  # 0 means the revision that created the marker
+    revision: int = 0  # 0 means the revision that created the marker; older agents stored their term
 
 
 class Overwritten(msgspec.Struct, frozen=True, array_like=True):
@@ -43,13 +43,18 @@ class Overwritten(msgspec.Struct, frozen=True, array_like=True):
     record_revision: int  # it applies only while the key's record has this revision
 
 
+def marker_operation(name: str, now_ms: int) -> Put:
+    """Return the operation that starts an origin. No other marker may have had this name."""
+    return Put(MARKERS + name.encode(), msgspec.msgpack.encode(Marker(now_ms)))
+
+
 def overwritten_prefix(key: bytes) -> bytes:
     """Return the prefix under which the overwritten writes of a key are stored, oldest first."""
     return OVERWRITTEN + hashlib.blake2b(key, digest_size=16).hexdigest().encode()
 
 
 def _origin_start(read: Callable[[bytes], Item | None], read_range: ReadRange) -> int:
-    """Return the revision of the newest marker. An agent's marker applies from the start of its term."""
+    """Return the revision of the newest marker. That of an agent of 0.6.0 applies from its election."""
     agent = read(AGENT)
     markers = read_range(MARKERS, end_of(MARKERS))
     return max([agent.changed if agent else 0, *[item.created for _, item in markers]])
@@ -59,6 +64,7 @@ class WriterOrigin:
     """The origin of one process's writes to one store."""
 
     def __init__(self, name: str) -> None:
+        self._name: Final = name
         self._key: Final = MARKERS + name.encode()
         self._revision = 0  # of the marker, once it is stored
 
@@ -71,7 +77,7 @@ class WriterOrigin:
         """
         if not self._revision and (marker := read(self._key)) is not None:
             self._revision = marker.created
-        operations = [] if self._revision else [Put(self._key, msgspec.msgpack.encode(Marker(now_ms)))]
+        operations = [] if self._revision else [marker_operation(self._name, now_ms)]
         for key in keys:
             item = read(key)
             if item is None or (self._revision and _origin_start(read, read_range) < item.changed):

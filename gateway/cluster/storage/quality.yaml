@@ -227,13 +227,7 @@ what sites agree on:
     when: "If a value marked `never` replaces a write or deletion that was not sent yet, the other sites keep the value from before it."
     remedy: "Use separate keys for private values, or delete the key again."
   an overwritten addition in a backup is counted once: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
-  every overwritten write is recognised in a backup:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a backup holds an unrecorded addition to a `sum`, the key is overwritten directly or just as a storage process starts, and the store drops both changes from its history before replication runs, a restore can count the addition again."
-    remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
-    why: "the addition then exists only in the backup; under `ask`, such a write is listed as a conflict even if the history has it"
+  a sum that may count an addition from a backup twice is reported: {status: done, how: "the total without it is set aside", proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py::test_sum_that_may_count_an_addition_twice_is_reported_and_can_be_recovered]}
   the list of sites shows each site's version: {status: done, proof: [tests/cluster/storage/sites/test_site_processes.py::test_manual_failover_and_give_back]}
   a site that is too old is named and rejected, and no change is lost: {status: done, proof: [tests/cluster/storage/sites/test_upgrade.py]}
   a write that keeps the origin of the backup is set aside if it loses: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
@@ -251,12 +245,7 @@ what sites agree on:
     risk: wrong
     when: "If you restore a site while another is empty or restored too, and no other site is reachable, keys that were deleted after the backup can reappear. So can keys whose deletion 0.6.0 has purged."
     remedy: "Restore one site at a time, from a recent backup."
-  the same if two sites are restored in turn:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If you restore both of two sites, one after the other, from backups that precede a purged deletion, the key can reappear."
-    remedy: "Use recent backups, or start the second site with an empty store, which the first one fills."
+  the same if two sites are restored in turn: {status: done, proof: [tests/cluster/storage/sites/changes/test_old_deletions.py::test_key_stays_deleted_if_two_sites_are_restored_in_turn]}
 
 what changed goes to other sites:
   changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/cluster/storage/sites/changes/test_changes.py, tests/cluster/storage/sites/changes/test_changes_simulated.py]}
@@ -279,13 +268,7 @@ what changed goes to other sites:
   a deletion through a member without `storage` while no agent runs is set aside: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py]}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, kind: defect, why: "their record exceeds the store's limits, so they are listed as stuck"}
   a write that is in a backup without a record does not override its successor: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_losses.py]}
-  the same under sum:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a backup holds an addition to a `sum` that was written directly to the store just as replication started, a restore can count it twice."
-    remedy: "Check the sums after a restore, or start the site with an empty store, which the others fill."
-    why: "the agent's marker applies from its term on, but is stored later; both belong in one transaction"
+  the same under sum: {status: done, proof: [tests/cluster/storage/sites/changes/test_writes_without_an_agent.py::test_addition_that_directly_follows_the_election_is_counted_once, tests/cluster/storage/sites/test_agent.py]}
   no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/cluster/storage/sites/changes/test_merge_rule_changes.py]}
   concurrent writes while only some sites have sum:
     status: todo

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Final
 
+from gateway.cluster.origin_markers import marker_operation
 from gateway.cluster.remote.lease import Lease
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_MS, Clock
 from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
@@ -22,6 +24,14 @@ _log = logging.getLogger("gateway.sites")
 LEASE_S: Final = 5.0  # time after which another member takes over from a failed agent
 RESIGN_TIMEOUT_S: Final = 1.0
 RETRY_DELAY_S: Final = 1.0  # delay before retrying an unresponsive store
+
+
+def election_operations(member: bytes, origin: str, clock: Clock, *, lease: int = 0) -> tuple[Put, ...]:
+    """Return the operations that make a member the agent, and start a new origin for direct writers.
+
+    They belong in one transaction, or a backup could hold a write of the term without its marker.
+    """
+    return Put(AGENT, member, lease), marker_operation(origin, clock.wall_ns() // NS_PER_MS)
 
 
 class Agent:
@@ -74,8 +84,8 @@ class Agent:
         term ends.
         """
         async with Lease(LEASE_S, self._engine.change, clock=self._clock) as lease:
-            put = Put(AGENT, self._member, lease.number)
-            acquired = await self._engine.change(Transaction((Check(AGENT, revision=0),), (put,)))
+            puts = election_operations(self._member, secrets.token_hex(5), self._clock, lease=lease.number)
+            acquired = await self._engine.change(Transaction((Check(AGENT, revision=0),), puts))
             if not acquired.is_done:
                 await self._copy.catch_up()
                 return

@@ -35,7 +35,6 @@ class AgentStore:
         """Create the store. `term` is the revision at which this member became the agent."""
         self._engine: Final = engine
         self.copy: Final = copy
-        self.term: Final = term
         self._agent: Final = Check(AGENT, revision=term)
         self.with_locks: Callable[[Changes], Changes] | None = None  # adds the locks that `keep` needs
 

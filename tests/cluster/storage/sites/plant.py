@@ -25,6 +25,7 @@ import msgspec
 
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
+from gateway.cluster.storage.sites.agent import election_operations
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.ports import (
     AGENT,
@@ -35,7 +36,7 @@ from gateway.cluster.storage.sites.ports import (
     SiteUnreachableError,
     Urgency,
 )
-from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction
 from gateway.cluster.wire.watch import Update
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.contents import Contents
@@ -132,6 +133,7 @@ class PlantSite:
         self.parts: Sequence[Part] = ()
         self.failures: list[BaseException] = []  # exceptions from parts, which should never raise
         self._tasks: list[asyncio.Task[Any]] = []
+        self._starts = 0
         self.carried = Counter[str]()
 
     @property
@@ -165,9 +167,11 @@ class PlantSite:
         self.carried.clear()
         self.copy = StoreCopy(self.engine)
         self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.local_site}")]
+        self._starts += 1
+        election = election_operations(self.local_site.encode(), f"term {self._starts}", self.clock)
         while True:
             with suppress(NoAnswer):
-                await self.engine.change(Put(AGENT, self.local_site.encode()))
+                await self.engine.change(Transaction((), election))
                 break
         await self.copy.catch_up()
         agent = self.copy.get(AGENT)

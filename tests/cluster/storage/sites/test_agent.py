@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
+from gateway.cluster.origin_markers import MARKERS
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.sites.agent import Agent
 from gateway.cluster.storage.sites.agent_store import NotAgentError
+from gateway.cluster.storage.sites.ports import AGENT
+from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put
 from tests.cluster.storage.sites.plant import SiteClock
 from tests.cluster.storage.store_engine import StoreEngine
@@ -41,6 +44,8 @@ def test_another_member_takes_over_as_agent() -> None:
         await asyncio.sleep(3)
         assert agents == ["1", "2"]
         assert engine.store.get(b"by").value == b"2"
+        markers = engine.store.range(MARKERS, end_of(MARKERS), limit=9)
+        assert max(item.created for _, item in markers) == engine.store.get(AGENT).changed
         try:
             await stores["1"].change([Put(b"by", b"1")])
         except NotAgentError:

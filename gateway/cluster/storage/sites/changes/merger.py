@@ -189,7 +189,10 @@ class Merger:
             merged = arbiter.merge(msgspec.structs.replace(arrival, mine=Side(rewritten, local.content)))
         side = Side(vectors.trim(merged.side.version, retired), merged.side.content)
         also = (*merged.also, *self._keep_conflicting_value(key, side, sent.content))
-        also += self._keep_unseen_write(key, side, record, *unaligned)
+        kept = self._keep_unseen_write(key, side, record, *unaligned)
+        if not kept and rule.kind == PLAIN and rule.both_changed == "sum":
+            kept = self._keep_total(key, side, local, remote)
+        also += kept
         merged = msgspec.structs.replace(merged, side=side, also=also)
         content, is_new = merged.side.content, merged.side.content != local.content
         is_same = record is not None and merged.side.version == record.version
@@ -240,11 +243,21 @@ class Merger:
                 vectors.is_wrongly_covered(side.version, other.version)
                 or (side is local and self._may_follow_restore(local, record, remote.version))
             ):
-                content, site = side.content, site_of(side.version.last.site)
-                return set_aside_operations(
-                    SetAside(key, content.value, content.details, site, self._now_ms())
-                )
+                return self._set_aside(key, side)
         return ()
+
+    def _keep_total(self, key: bytes, merged: Side, local: Side, remote: Side) -> tuple[Put, ...]:
+        """Return the operations that set a total aside if the merge may count part of it a second time."""
+        for side, other in ((local, remote), (remote, local)):
+            if side.content.value != merged.content.value and vectors.may_include(
+                side.version, other.version
+            ):
+                return self._set_aside(key, side)
+        return ()
+
+    def _set_aside(self, key: bytes, side: Side) -> tuple[Put, ...]:
+        content, site = side.content, site_of(side.version.last.site)
+        return set_aside_operations(SetAside(key, content.value, content.details, site, self._now_ms()))
 
     def _may_follow_restore(self, local: Side, record: Record | None, remote: Version) -> bool:
         """Return whether an undated write in parts was recorded after the writes that seem to replace it.

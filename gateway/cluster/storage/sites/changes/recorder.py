@@ -182,7 +182,6 @@ class ChangeRecorder:
         async with self.lock:
             copy = self.store.copy
             await copy.catch_up()
-            await self.origins.start(self._clock.wall_ns() // 1_000_000)
             stored = copy.get(IDENTITY)
             if stored is not None:
                 self.identity = identity.decode(stored.value)

@@ -17,6 +17,7 @@ from gateway.cluster.wire.commands import Delete, Put, Request, Transaction
 from gateway.cluster.wire.frames import ClientRequest
 from tests.cluster.storage.sites.agreement.agreement_rig import A, B, C, dead_lettered_writes, play
 from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.recording import management_request
 from tests.cluster.storage.sites.stream_sites import write
 
 pytestmark = pytest.mark.slow
@@ -204,6 +205,59 @@ def test_addition_that_is_overwritten_just_as_a_process_starts_is_counted_once(h
             await north.start()
         await sites.converge()
         await sites.restore("north", backup)
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"111"}] * 2
+
+    play(story, lead="", both_changed="sum")
+
+
+def test_addition_that_directly_follows_the_election_is_counted_once() -> None:
+    async def story(sites):
+        north, backups = sites["north"], []
+        await write(north, Put(A, b"1"))
+        await sleep(1)
+        await north.crash()
+
+        def add_after_election(changes):
+            if any(change.key == AGENT for change in changes):
+                store, north.engine.on_changes = north.engine.store, None
+                store.apply(store.applied_index + 1, Request(1, Put(A, b"11")))
+                backups.append(store.encode())
+
+        north.engine.on_changes = add_after_election
+        await north.start()
+        await sites.converge()
+        await sites.restore("north", *backups)
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"11"}] * 2
+
+    play(story, lead="", both_changed="sum")
+
+
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_sum_that_may_count_an_addition_twice_is_reported_and_can_be_recovered(is_dated) -> None:
+    """Only the backup has a trace of the addition, which the next write included."""
+
+    async def story(sites):
+        north = sites["north"]
+
+        async def put(value):
+            await write(north, *dated_put(north, value)[: 1 + is_dated])
+            await sleep(1)
+
+        await put(b"1")
+        await north.crash()
+        await put(b"11")
+        backup = north.engine.store.encode()
+        marker = Marker(north.clock.wall_ns() // 10**6)
+        await write(north, Put(MARKERS + b"other", msgspec.msgpack.encode(marker)))
+        await put(b"111")
+        for image in (north.engine.store.encode(), backup):  # the first only drops the history
+            await sites.restore("north", image)
+            await sites.converge()
+        holders = [site for site in sites.sites.values() if await dead_lettered_writes(site)]
+        assert holders
+        await management_request(holders[0], "set-aside", {"do": "recover", "key": A.decode()})
         await sites.converge()
         assert [user_keys(site) for site in sites.sites.values()] == [{A: b"111"}] * 2
 

@@ -11,7 +11,6 @@ from gateway.cluster.origin_markers import MARKERS, OVERWRITTEN, Marker, Overwri
 from gateway.cluster.storage.sites.agent_store import AgentStore
 from gateway.cluster.storage.sites.changes.records import PER_START, RECORDS
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Put
 
 MARKERS_KEPT: Final = 16  # older markers are deleted once their writes are recorded
 
@@ -29,22 +28,15 @@ class Origin(NamedTuple):
 
 
 class Origins:
-    """The origins of this site's changes. Call `start` before recording anything."""
+    """The origins of this site's changes."""
 
     def __init__(self, store: AgentStore, site: str, run: str) -> None:
         self._store: Final = store
         self._prefix: Final = site + PER_START
-        self._marker: Final = MARKERS + run.encode() + b"w"
         self.agent: Final = self._prefix + run  # for versions that the agent stores together with the value
         self._origins: list[Origin] = []
         self._has_overwritten = False
         self._read_at = -1
-
-    async def start(self, now_ms: int) -> None:
-        """Store a marker for writers that store none themselves. Raises like `AgentStore.change`."""
-        if self._store.copy.get(self._marker) is None:
-            marker = Marker(now_ms, self._store.term)
-            await self._store.change([Put(self._marker, msgspec.msgpack.encode(marker))])
 
     def _refresh(self) -> None:
         copy = self._store.copy

@@ -99,6 +99,29 @@ def has_lost_writes(version: Version, other: Version, *, before_ms: int) -> bool
     return order > 0 and (order < other_order or is_reused) and other.seen.get(last.site, 0) < before_ms
 
 
+def may_include(version: Version, other: Version) -> bool:
+    """Return whether a version may have overwritten a write of `other` that nobody had recorded yet.
+
+    Both writes are from one site, and neither has seen the other, although one is later by revision and by
+    time. A write that follows a restore would have the later time.
+    """
+    later, earlier = _unseen_writes(version, other), _unseen_writes(other, version)
+    return any(
+        site == other_site and order >= other_order and number >= other_number
+        for site, order, number in later
+        for other_site, other_order, other_number in earlier
+    )
+
+
+def _unseen_writes(version: Version, other: Version) -> list[tuple[str, int, int]]:
+    """Return the site, order and number of each origin's last write, unless `other` has seen it."""
+    return [
+        (site_of(origin), order, number)
+        for origin, number in version.seen.items()
+        if (order := version.seen.get(origin + REVISION, 0)) > other.seen.get(origin + REVISION, 0)
+    ]
+
+
 def _renumber(version: Version, other: Version) -> Version:
     """Order an origin's numbers by revision. They can disagree if a write in a backup was recorded again."""
     origins = {
