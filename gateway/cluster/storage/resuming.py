@@ -12,16 +12,12 @@ def may_be_replaced(copy: StoreCopy, from_revision: int) -> bool:
     return 0 < from_revision - 1 <= copy.replaced_upto
 
 
-def check_history(copy: StoreCopy, revision: int, key: bytes, value: bytes, *, seen_revision: int) -> None:
-    """Treat the store as restored if it lacks a write that an earlier process has seen.
-
-    `seen_revision` is how far that process had followed the store.
-    """
+def lacks_write(copy: StoreCopy, revision: int, key: bytes, value: bytes) -> bool:
+    """Return whether the store's history is known to lack a write that an earlier process has seen."""
     values = [
         change.item.value for change in copy.changes_at(revision) or () if change.item and change.key == key
     ]
-    if revision >= copy.oldest and value not in values:
-        copy.replaced_upto = max(copy.replaced_upto, seen_revision, copy.loaded_at - 1)
+    return revision >= copy.oldest and value not in values
 
 
 def check_resume(copy: StoreCopy, from_revision: int) -> None:

@@ -12,7 +12,7 @@ from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
 from gateway.cluster.storage.search.indexer import Indexer
-from gateway.cluster.wire.commands import Put
+from gateway.cluster.wire.commands import Delete, Put
 from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.etcd_rig import restore_etcd
@@ -52,6 +52,21 @@ async def serve_restored_store():
         yield served
 
 
+@asynccontextmanager
+async def process(engine, directory):
+    """Serve a store with the index that earlier processes have left in a directory."""
+    async with serving(engine=engine) as served:
+        indexer = Indexer(directory / "labels", served.copy)
+        task = asyncio.create_task(indexer.run())
+        try:
+            await indexer.wait_for_revision(engine.store.revision)
+            yield served, indexer
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+            await indexer.close()
+
+
 @pytest.fixture(autouse=True)
 def retry_quickly(monkeypatch):
     monkeypatch.setattr("gateway.cluster.storage.copy.RETRY_S", 0.01)
@@ -89,38 +104,47 @@ def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one
 
 @pytest.mark.parametrize("since_backup", [0, 20])
 @pytest.mark.parametrize("is_restored", [False, True])
-def test_a_process_that_starts_after_the_restore_rejects_old_revisions(tmp_path, is_restored, since_backup):
-    @asynccontextmanager
-    async def start(engine):
-        async with serving(engine=engine) as served:
-            indexer = Indexer(tmp_path / "labels", served.copy)
-            task = asyncio.create_task(indexer.run())
-            try:
-                await indexer.wait_for_revision(engine.store.revision)
-                yield served
-            finally:
-                task.cancel()
-                await asyncio.wait([task])
-                await indexer.close()
-
+@pytest.mark.parametrize("lost", [Put(b"key", b"lost"), Delete(b"other")], ids=["write", "deletion"])
+def test_each_process_after_the_restore_rejects_old_revisions(tmp_path, lost, is_restored, since_backup):
     async def run():
         engine = StoreEngine()
+        await engine.change(Put(b"other", b"1"))
         await write(engine, 3)
         backup = engine.store.encode()
-        old = (await engine.change(Put(b"key", b"lost"))).revision
-        async with start(engine):
+        old = (await engine.change(lost)).revision
+        async with process(engine, tmp_path):
             pass
         if is_restored:
             engine.store = Store.decode(backup)
         if since_backup:
             await write(engine, since_backup)
-        async with start(engine) as served:
-            await served.copy.wait_for_revision(new := await write(engine, 5))
-            if is_restored:
-                assert await is_compacted(resume(served, old))
-            else:
-                assert (await anext(resume(served, old))).revision == old
-            assert (await anext(resume(served, new))).revision == new
+        for _ in range(2):
+            async with process(engine, tmp_path) as (served, _):
+                await served.copy.wait_for_revision(new := await write(engine, 5))
+                if is_restored:
+                    assert await is_compacted(resume(served, old))
+                else:
+                    assert (await anext(resume(served, old))).revision == old
+                assert (await anext(resume(served, new))).revision == new
+
+    asyncio.run(run())
+
+
+def test_a_restore_under_a_running_process_is_still_known_after_its_restart(tmp_path):
+    async def run():
+        engine = StoreEngine()
+        engine.word_s = 0.01
+        await write(engine, 3)
+        backup = engine.store.encode()
+        old = await write(engine, 7)
+        async with process(engine, tmp_path) as (served, indexer):
+            engine.store, engine.failure = Store.decode(backup), "restoring"
+            await until(lambda: served.copy.error == "restoring")
+            engine.failure = ""
+            await until(lambda: served.copy.loads == 2)
+            await indexer.wait_for_revision(await write(engine, 20))
+        async with process(engine, tmp_path) as (served, _):
+            assert await is_compacted(resume(served, old))
 
     asyncio.run(run())
 

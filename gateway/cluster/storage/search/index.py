@@ -97,6 +97,7 @@ CREATE TABLE IF NOT EXISTS promises (
     digest BLOB NOT NULL, until_s INTEGER NOT NULL, count INTEGER NOT NULL, PRIMARY KEY (digest, until_s)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS promises_by_end ON promises (until_s);
+CREATE TABLE IF NOT EXISTS replaced (upto INTEGER PRIMARY KEY);  -- as `StoreCopy.replaced_upto`
 """
 _ALL: Final = "SELECT id, is_old, key, revision, created, lease, value, details FROM entries"
 _DETAILS: Final = msgspec.msgpack.Decoder(Details)
@@ -160,24 +161,43 @@ class EntryIndex:
 
     # Updates from the store
 
-    def sync(self, revision: int, items: Mapping[bytes, Item]) -> None:
-        """Synchronise the index with the store's `items` at `revision`.
+    def sync(self, revision: int, items: Mapping[bytes, Item]) -> bool:
+        """Synchronise the index with the store's `items` at `revision`. Rows that are correct are kept.
 
-        Rows that are already correct are kept.
+        Return whether the store has gone back: it is behind the index, or has a value that the index should
+        already have had.
         """
+        indexed = self.revision
         with storage_errors(self.path), transaction(self._database) as database:
             self.skipped.clear()
             stale: list[int] = []
+            known: set[bytes] = set()  # only the metadata of these keys is stale
             for number, *columns in database.execute(_ALL):
                 row = _Row(*columns)
                 item = items.get(row.store_key)
                 if item is None or self._row_of(row.store_key, item, items) != row:
                     stale.append(number)
+                    if item is not None and (item.changed, item.value) == (row.revision, row.value):
+                        known.add(row.store_key)
             for numbers in batches(stale):
                 self._remove(f"id IN ({placeholders(numbers)})", numbers)
+            has_gone_back = revision < indexed
             for rows in _row_batches(self._missing_rows(items)):
                 self._insert(rows)
+                old = {row.key for row in rows if not row.is_old and row.revision <= indexed}
+                has_gone_back |= bool(old.difference(known, self.skipped))
             database.execute("UPDATE state SET revision=?", (revision,))
+        return has_gone_back
+
+    def raise_replaced(self, upto: int) -> int:
+        """Store a `StoreCopy.replaced_upto` for later processes, and return the highest one so far."""
+        with storage_errors(self.path):
+            (stored,) = self._database.execute("SELECT ifnull(max(upto), 0) FROM replaced").fetchone()
+            if upto > stored:
+                with transaction(self._database) as database:
+                    database.execute("DELETE FROM replaced")
+                    database.execute("INSERT INTO replaced VALUES (?)", (upto,))
+            return max(upto, int(stored))
 
     def _missing_rows(self, items: Mapping[bytes, Item]) -> Iterator[_Row | None]:
         """Yield the rows that the table lacks. The table must contain no outdated rows."""

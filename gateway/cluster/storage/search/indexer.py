@@ -17,7 +17,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Update
 from gateway.cluster.storage.entries import VERSIONS, split_version_key
-from gateway.cluster.storage.resuming import check_history
+from gateway.cluster.storage.resuming import lacks_write
 from gateway.cluster.storage.search.index import EntryIndex
 from gateway.cluster.storage.search.queries import Order, Page, Query
 from gateway.core.errors import StorageError, StorageFull
@@ -133,22 +133,25 @@ class Indexer:
         revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
         self._copy.holds[self] = revision
 
-        def sync() -> tuple[int, tuple[int, bytes, bytes] | None]:
-            """Return the revision and the newest entry that an earlier process left in the file."""
+        def sync() -> tuple[int, tuple[int, bytes, bytes] | None, bool]:
+            """Return the revision and the newest entry that the file had, and whether the store went back."""
             index = self._index or EntryIndex(self._path)
             try:
                 earlier = index.revision, None if index is self._index else index.newest_entry()
-                index.sync(revision, items)
+                has_gone_back = index.sync(revision, items)
             except BaseException:
                 if index is not self._index:
                     index.close()
                 raise
             self._index = index  # set on the thread, so `close` finds it even if `run` has ended
-            return earlier
+            return *earlier, has_gone_back
 
-        indexed_revision, entry = await self._writer.run(sync)
-        if entry is not None:
-            check_history(self._copy, *entry, seen_revision=indexed_revision)
+        copy = self._copy
+        indexed_revision, entry, has_gone_back = await self._writer.run(sync)
+        if has_gone_back or (entry is not None and lacks_write(copy, *entry)):
+            copy.replaced_upto = max(copy.replaced_upto, indexed_revision, copy.loaded_at - 1)
+        stored = await self._on_index(partial(EntryIndex.raise_replaced, upto=copy.replaced_upto))
+        copy.replaced_upto = max(copy.replaced_upto, stored)
         self._loads = loads
         await self._advance_to(revision)
 
