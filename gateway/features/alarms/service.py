@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from gateway.aio.environment import current_environment
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.api.ports import Ports
 from gateway.core.alarms import AlarmState, Fault
@@ -92,6 +93,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         """Load the saved alarm list from the state directory, `state`. `ports` gives access to uplinks."""
         self._hub: Final = hub
         self._counted_epoch: Final = counted_epoch or hub.position[0]  # see `Journal.counted_epoch`
+        self._boot_id: Final = current_environment().boot_id()
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
@@ -202,7 +204,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
                     names += [spec.name for spec in section.specs()]
             self.restatement.names = tuple(dict.fromkeys(names))
             is_single = self._gate.duty is Duty.SINGLE  # a partner may have published later changes
-            if is_single and is_last_published(saved, self._counted_epoch, now.wall_ns):
+            if is_single and is_last_published(saved, self._counted_epoch, now.wall_ns, self._boot_id):
                 in_doubt = set(names)
                 self._register.resume(state for state in saved.alarms if state.name not in in_doubt)
         self._configure_receivers(section, saved, last)
@@ -470,7 +472,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         receivers = () if self.receivers is None else self.receivers.identities
         epoch = self._hub.position[0] if receivers else 0
         if receivers and self._saver.is_stopped:
-            saved = replace(saved, stopped_ns=self._clock.wall_ns())
+            saved = replace(saved, stopped_ns=self._clock.wall_ns(), boot_id=self._boot_id)
         return replace(saved, pair=self.pair_state.to_saved(), receivers=receivers, epoch=epoch)
 
     def _is_configured(self, name: str) -> bool:

@@ -10,11 +10,13 @@ peers:
 
 uplink:
   one row for an alarm that stays active across a restart: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_a_restart_adds_no_row_for_an_alarm_that_stays_active]}
-  a new sequence for alarms after a disk image is restored at once:
+  a new sequence for alarms after a disk image is restored at once: {status: done, proof: [tests/features/alarms/test_receivers.py::test_an_active_alarm_from_a_disk_image_replaces_its_later_end]}
+  the same for a copy of the state that is put back without a reboot:
     status: exempt
     risk: wrong
-    when: "If you restore a disk image within 15 minutes of the stop at which it was made, and an alarm changed in between, a receiver that compares `sequence` keeps the later state until the alarm changes again."
-    remedy: "Use `gateway restore` instead, or wait for 15 minutes."
+    when: "If you put a copy of the state directory back without a reboot, within 15 minutes of the stop at which it was made, and an alarm changed in between, a receiver that compares `sequence` keeps the later state until the alarm changes again."
+    remedy: "Use `gateway restore` instead, reboot, or wait for 15 minutes."
+    why: "the files, the boot and the clock are those of an ordinary restart"
   a Sparkplug value that is resent as historical is one row:
     status: exempt
     risk: wrong

@@ -201,7 +201,8 @@ def test_after_a_restart_each_receiver_gets_a_quality_that_differs(tmp_path: Pat
 
 
 @pytest.mark.slow
-def test_an_active_alarm_from_a_disk_image_replaces_its_later_end(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_rebooted", [False, True])
+def test_an_active_alarm_from_a_disk_image_replaces_its_later_end(tmp_path: Path, is_rebooted: bool) -> None:
     async def story(site: TankGateway) -> None:
         await site.start()
         await site.machine.stop()
@@ -212,7 +213,10 @@ def test_an_active_alarm_from_a_disk_image_replaces_its_later_end(tmp_path: Path
         assert site.first.state() == "cleared"
         await site.lose_state()
         shutil.copytree(image, site.machine.state)
-        await asyncio.sleep(15 * 60)
+        if is_rebooted:
+            site.machine.boot()
+        else:
+            await asyncio.sleep(15 * 60)
         site.level = 95
         await site.start()
         assert site.first.state() == "active"

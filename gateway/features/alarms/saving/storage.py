@@ -22,7 +22,7 @@ from gateway.features.alarms.saving.action_log import STEM, AlarmAuditRecord
 from gateway.features.alarms.saving.pair_state import PairState
 
 FILE: Final = "alarms"
-# An older list may be from a disk image, which looks like a restart although the original has run on.
+# An older list may be a copy that was put back, which looks like a restart although the original has run on.
 _RESTART_NS_MAX: Final = 15 * 60 * NS_PER_S
 
 
@@ -59,6 +59,7 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
     receivers: tuple[str, ...] = ()  # each `AlarmRule.receiver` that has got the states
     epoch: int = 0  # that of the journal, which jumps at a restore
     stopped_ns: int = 0  # wall-clock time; only in the final save of a run
+    boot_id: str = ""  # saved with `stopped_ns`; a disk image never starts in the boot that wrote it
 
 
 def informed_receivers(saved: SavedAlarms, epoch: int) -> tuple[str, ...]:
@@ -69,9 +70,10 @@ def informed_receivers(saved: SavedAlarms, epoch: int) -> tuple[str, ...]:
     return saved.receivers if 0 <= epoch - saved.epoch < EPOCHS_SPARE else ()
 
 
-def is_last_published(saved: SavedAlarms, epoch: int, now_ns: int) -> bool:
+def is_last_published(saved: SavedAlarms, epoch: int, now_ns: int, boot_id: str) -> bool:
     """Return whether a list is from a clean stop just now, so that no receiver has later changes."""
-    return bool(informed_receivers(saved, epoch)) and 0 <= now_ns - saved.stopped_ns <= _RESTART_NS_MAX
+    is_recent = saved.boot_id == boot_id and 0 <= now_ns - saved.stopped_ns <= _RESTART_NS_MAX
+    return is_recent and bool(informed_receivers(saved, epoch))
 
 
 class AlarmStorage:
