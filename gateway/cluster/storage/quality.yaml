@@ -51,6 +51,7 @@ clients:
   a JavaScript program exits by itself after an upload has left a frozen gateway: {status: done, proof: [tests/clients/test_slow_uploads.py]}
   the Go and Rust lease clocks on systems other than Linux: {status: todo, kind: missing-test, why: "implemented, but never built or run on those systems"}
   a single request or response that takes more than half of the timeout on a slow line: {status: todo, kind: defect, why: "with the default timeout, the attempts get 5, 10 and 15 s, so that the client fails over early from a stalled gateway"}
+  no client retries a transaction while another site is down: {status: done, proof: [tests/clients/test_site_down.py]}
   a lease across a real suspend of the machine: {status: todo, kind: missing-test, why: "tested only with a clock that the test advances"}
 
 the server:
@@ -90,12 +91,13 @@ engines:
   a query after a restore waits for the new index: {status: done, proof: [tests/cluster/storage/search/test_query_after_restore.py]}
   a lease expires while it holds a key that only the site agent writes: {status: done, proof: [tests/cluster/storage/sites/agreement/test_ended_leases.py]}
   a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/cluster/storage/test_resume_after_restore.py]}
-  the same if the storage process started after the restore: {status: done, how: "its index holds a write that the store's history lacks", proof: [tests/cluster/storage/test_resume_after_restore.py]}
+  the same if the storage process started after the restore: {status: done, how: "its index contradicts the store", proof: [tests/cluster/storage/test_resume_after_restore.py]}
+  the same after further restarts of that process: {status: done, proof: [tests/cluster/storage/test_resume_after_restore.py]}
   the same immediately for a reused revision, and after every restore:
     status: todo
     kind: defect
     risk: wrong
-    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused. It never does if the storage process has restarted since it noticed the restore, or if the process started after the restore and either its gateway was restored too, or no lost write was still a key's value."
+    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused. It never does if the storage process's index holds no trace of the lost writes: if its gateway was restored too, or was down while they were made."
     remedy: "Have programs list their keys again, or restore etcd with `--bump-revision` and `--mark-compacted`."
     why: "a watch request contains only a revision, and a program that has just listed the restored store sends the same one"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
