@@ -20,6 +20,12 @@ EPOCHS_SPARE: Final = 1_000_000
 This many starts or seconds since the backup are covered even if a clock is wrong.
 """
 
+EPOCH_SPREAD: Final = 2048
+"""A boot skips a random number of epochs below this, if its clock cannot tell it from an earlier boot.
+
+More would let a gateway that boots every few minutes outrun its clock, on which a restore relies.
+"""
+
 CLOCK_EPOCH_MAX: Final = 4_000_000_000
 """A journal's epoch does not follow a clock beyond this, in 2096: that would use up its 32 bits for good."""
 

@@ -19,6 +19,7 @@ from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.point import Layout, Priority
 from gateway.core.ports import Receipt
 from gateway.core.probation import Probation
+from gateway.core.samples import EPOCH_SPREAD
 from gateway.core.service import HEALTHY, MonitoredPart, ServiceHealth
 from gateway.disk.atomic_file import AtomicFile
 from gateway.disk.block import Compression
@@ -123,6 +124,7 @@ class Store(MonitoredPart):
             on_failure=self._handle_failure,
             settings=self._settings,
             first_epoch=max(1, clock.wall_ns() // 1_000_000_000),
+            epoch_spread=EPOCH_SPREAD,
             epoch_parity=None if site.pair is None else site.pair.side,
             is_in_memory=self._environment.is_in_memory(self.directory),
         )

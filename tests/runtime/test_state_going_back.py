@@ -111,6 +111,27 @@ def test_restored_image_repeats_no_epoch_if_the_clock_is_right(tmp_path: Path) -
     run(main())
 
 
+@pytest.mark.parametrize("clock", ["unset", "saved at the last stop", "behind the image's epoch"])
+def test_boots_from_one_image_repeat_no_epoch_although_the_clock_repeats(tmp_path: Path, clock: str) -> None:
+    async def main() -> None:
+        site = await site_with_image(tmp_path)
+        image_ns = site.clock.wall_ns()
+        site.clock.synchronised = clock == "behind the image's epoch"
+        for boot in ("first", "second", "third"):
+            site.environment_class = type("Boot", (SiteEnvironment,), {"boot_id": lambda _, id_=boot: id_})
+            site.clock.set_wall_ns(image_ns + (20 if clock == "saved at the last stop" else -1000) * 10**9)
+            async with site.running() as gateway:
+                await asyncio.sleep(3.5)
+                epoch = gateway._store.epoch
+            async with site.running() as gateway:  # a restart uses up no more epochs than seconds
+                await asyncio.sleep(3.5)
+                assert 0 < gateway._store.epoch - epoch < 10
+            restore_image(site)
+        assert not site.missing_counts()
+
+    run(main())
+
+
 def test_restart_after_a_month_is_not_taken_for_a_restore() -> None:
     first_s, month_s = 1_800_000_000, 30 * 86_400
     starts = {first_s: 0, first_s + month_s: month_s, first_s + 2 * month_s + EPOCHS_SPARE: 2 * month_s}

@@ -352,7 +352,7 @@ def _print_restored(done: Restored) -> None:
     _print_list("previous files, kept until you remove them:", done.aside)
     _print_list("secrets of this machine that are not in the backup and were kept:", done.kept)
     if JOURNAL not in done.plan.untouched:
-        echo(f"the next run's epoch is {done.epoch}, higher than any used before")
+        echo(f"the next run's epoch is {done.epoch} or above, higher than any used before")
     for member, path in done.head.outside.items():
         echo(
             f"{path} was outside the configuration directory: it is now in {member} there; move it back "

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+from zlib import crc32
 
 import msgspec
 
@@ -88,6 +89,7 @@ class Journal:
         on_failure: Callable[[StorageError], None] | None = None,
         boot_id: str | None = None,
         first_epoch: int = 1,
+        epoch_spread: int = 1,
         epoch_parity: int | None = None,
         is_in_memory: bool = False,
         writing: WriteMode = WriteMode.THREAD,
@@ -111,6 +113,7 @@ class Journal:
         self._filesystem = filesystem
         self._clock = clock
         self._first_epoch = first_epoch
+        self._epoch_spread = epoch_spread  # see `_lowest_epoch`
         self._epoch_parity = epoch_parity  # keeps the epochs of a pair's two gateways apart
         self._writing = writing
         self._layouts = Layouts()
@@ -200,8 +203,10 @@ class Journal:
             self.is_new = not (file_epoch or log_epoch)
             counted = self._first_epoch if self.is_new else max(file_epoch, log_epoch) + 1
             self.epoch = self.counted_epoch = self._with_parity(counted)
-            if self.epoch < self._first_epoch <= CLOCK_EPOCH_MAX:
-                self.epoch = self._with_parity(self._first_epoch)
+            if self.epoch < (lowest := self._lowest_epoch(counted)) <= CLOCK_EPOCH_MAX:
+                self.epoch = self._with_parity(lowest)
+            if self.is_new:
+                self.counted_epoch = self.epoch
             file.write(self.epoch)
             if self.is_in_memory:
                 self.start_seq = _random_seq(MEMORY_SEQ_MIN)
@@ -215,6 +220,18 @@ class Journal:
             reason = f"{path}: {describe_os_error(error, 'write')}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
         return recoveries, file_epoch, log_epoch
+
+    def _lowest_epoch(self, counted: int) -> int:
+        """Return an epoch that no other start from this state is likely to have used.
+
+        A disk image repeats `counted`. If the clock may repeat too, or is behind, only the boot's random ID
+        differs. Skipping once for each boot keeps a crash loop from using up the epochs.
+        """
+        skip = crc32(self._boot_id.encode()) % self._epoch_spread
+        is_new_boot = not any(boot.boot_id.startswith(self._boot_id) for boot in self._boots.known)
+        if is_new_boot and counted > self._first_epoch:
+            return counted + skip
+        return self._first_epoch + (0 if self._clock.is_synchronised() else skip)
 
     def _with_parity(self, epoch: int) -> int:
         return epoch if self._epoch_parity is None else epoch + (epoch + self._epoch_parity) % 2

@@ -18,13 +18,13 @@ compaction:
   a removed rule without records gives no warning: {status: todo, kind: defect, why: "if its uplink is removed too, the log can warn of a backlog with `records_max=0`"}
   mostly undelivered segments are not compacted: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_safety.py::test_undelivered_segments_are_not_compacted]}
   nothing is compacted while an update can roll back: {status: done, proof: [tests/pipeline/journal/columnar/test_columnar_process.py::test_probation_of_a_fleet_release_ends_when_it_is_confirmed]}
+  a card image starts with another epoch at each boot, although the clock repeats: {status: done, how: "by a random skip", proof: [tests/runtime/test_state_going_back.py::test_boots_from_one_image_repeat_no_epoch_although_the_clock_repeats]}
   a restored card image never repeats an epoch:
-    status: todo
-    kind: defect
+    status: exempt
     risk: lost
-    when: "If you write an old image to the card, and the gateway starts before its clock is right, it can reuse an epoch. So it can if the image's epoch is ahead of the clock: within 11 days of a `gateway restore`, or after a start with a clock in the future. Receivers then drop new values as duplicates."
+    when: "If an old image starts before its clock is right, or within 11 days of a `gateway restore`, about one start in 1,000 reuses an epoch. Receivers then drop that run's values as duplicates. This is likely if the state is copied back without a reboot while its epoch is ahead of the clock, or if a wrong clock is trusted."
     remedy: "Use `gateway backup` and `gateway restore` instead of images, or fit a clock with a battery."
-    why: "the card and the clock are the same as at the image's first start, so only chance could give other numbers; counting from a random number, as in memory, would cost every such start its `committed` status and short numbers"
+    why: "the card and the clock are the same as at the image's first start, so only chance can give other numbers, and an epoch has 32 bits; counting from a random number, as in memory, would cost every such start its `committed` status and short numbers"
   a restore warns of a snapshot that is older than a backup of the same run: {status: done, proof: [tests/runtime/test_state_going_back.py::test_restore_warns_on_a_snapshot_of_the_same_run]}
   a restore replaces such a snapshot:
     status: todo
