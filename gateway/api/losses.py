@@ -12,15 +12,18 @@ from gateway.api.query_types import about
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.errors import StorageError
-from gateway.core.health.accounting import DataLosses
+from gateway.core.health.accounting import DataLoss, DataLosses
 from gateway.core.role import Role
 from gateway.pipeline.delivery.losses import LossRegister
 
 
 class LossAcknowledgement(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An acknowledgement of all data losses so far."""
+    """An acknowledgement of data losses, by default of all so far."""
 
     why: Annotated[str, about("A comment for the audit log.")] = ""
+    shown: Annotated[
+        tuple[DataLoss, ...] | None, about("Only these, as they were listed. Later losses remain.")
+    ] = None
 
 
 def loss_routes(losses: LossRegister) -> tuple[Route, ...]:
@@ -28,11 +31,12 @@ def loss_routes(losses: LossRegister) -> tuple[Route, ...]:
 
     async def acknowledge(request: Request) -> Response:
         with bad_request():
-            fields = parameters(request.form(), ("why", "by"), repeated=())
+            fields = parameters(request.form(without="shown"), ("why", "by"), repeated=())
             by = audit_name(request.caller.name, printable_parameter(fields, "by"))
             why = printable_parameter(fields, "why")
+        shown = request.json(LossAcknowledgement).shown
         try:
-            return json_response(DataLosses(await losses.acknowledge(by=by, why=why)))
+            return json_response(DataLosses(await losses.acknowledge(by=by, why=why, shown=shown)))
         except StorageError as error:
             raise ApiError(503, f"{error}; nothing was acknowledged") from error
 
@@ -51,7 +55,7 @@ def loss_routes(losses: LossRegister) -> tuple[Route, ...]:
             path="/losses/acknowledge",
             role=Role.OPERATOR,
             handle=acknowledge,
-            summary="Acknowledge all data losses so far, and return them.",
+            summary="Acknowledge data losses, by default all so far, and return them.",
             served=Listener.API | Listener.SOCKET,
             body=LossAcknowledgement,
             gives=DataLosses,

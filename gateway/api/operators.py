@@ -29,6 +29,7 @@ from gateway.api.query_types import about
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
 from gateway.core.role import Role
+from gateway.core.shown_state import state_version
 from gateway.pipeline.views.interventions import (
     InterventionList,
     OperatorSource,
@@ -58,6 +59,10 @@ def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
         tag = "/".join(request.variables.values())  # two variables on `/api/v1`, one on `/v1`
         with bad_request():
             override = parse_override_request(request.method, tag, request.form(), who=request.caller.name)
+        if request.if_match:
+            active = [item for item in source.active_interventions().interventions if item.tag == tag]
+            version = state_version([(item.kind, item.by, item.since) for item in active])
+            request.require_version(version, f"the overrides of {tag} have changed meanwhile")
         return future_from_callbacks(partial(source.execute, override))
 
     of_tag = partial(

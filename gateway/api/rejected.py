@@ -29,6 +29,7 @@ from gateway.pipeline.views.rejected import (
     RejectedActionResult,
     RejectedList,
     RejectedMessagePage,
+    ShownTopic,
 )
 
 if TYPE_CHECKING:  # the command line imports this module
@@ -54,6 +55,8 @@ class RejectedAction(msgspec.Struct, frozen=True, kw_only=True):
     via: str = ""  # another uplink to resend through
     host: str = ""  # for `forget`: the Sparkplug host whose waiting values are discarded
     why: str = ""
+    # the topics as they were listed; messages that were rejected later are neither discarded nor moved
+    shown: Annotated[tuple[ShownTopic, ...], msgspec.Meta(min_length=1)] | msgspec.UnsetType = msgspec.UNSET
 
 
 class RejectedMessageQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,13 +85,12 @@ def rejected_message_routes(ports: Ports) -> tuple[Route, ...]:
         return uplinks.rejected_message_handler()
 
     def change(request: Request) -> asyncio.Future[Response]:
-        if request.body:
-            request.json(RejectedAction)  # a topic that is null or an empty list must not select all
+        # Decoding also rejects a topic that is null or an empty list, which must not select all.
+        shown = request.json(RejectedAction).shown if request.body else ()
         execute = requests(request).execute
         with bad_request():
-            return future_from_callbacks(
-                partial(execute, parse_request(request.form(), who=request.caller.name))
-            )
+            action = parse_request(request.form(without="shown"), who=request.caller.name)
+            return future_from_callbacks(partial(execute, msgspec.structs.replace(action, shown=shown or ())))
 
     async def messages(request: Request) -> Response:
         query = request.fields(RejectedMessageQuery)

@@ -13,6 +13,7 @@ import msgspec
 
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
+from gateway.core.shown_state import is_outdated
 
 T = TypeVar("T")
 
@@ -237,17 +238,23 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         except RecursionError:
             raise ApiError(400, NESTED_TOO_DEEPLY) from None
 
-    def form(self) -> str:
+    def require_version(self, version: str, changed: str) -> None:
+        """Raise `ApiError` with the text `changed` if the client has seen another version of the state."""
+        if is_outdated(self.if_match, version):
+            raise ApiError(409, f"{changed}, so nothing was done", field="If-Match")
+
+    def form(self, *, without: str = "") -> str:
         """Return the query string with the fields of the body added, for a route that has its own parser.
 
         On `/api/v1` the body is a JSON object. The control socket has already added its form data to `query`.
+        `without` names a field that the route reads from the body itself.
         """
         if not self.body:
             return self.query
         fields = {
             name: str(value).lower() if isinstance(value, bool) else value
             for name, value in self.json(dict[str, Any]).items()
-            if value is not None
+            if value is not None and name != without
         }
         return "&".join(filter(None, [self.query, urlencode(fields, doseq=True)]))
 

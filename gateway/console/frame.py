@@ -25,6 +25,7 @@ from gateway.console.responses import COMPRESSED_ABOVE
 from gateway.console.static_files import StaticFiles
 from gateway.console.visitors import Visitor
 from gateway.core.formatting import exact
+from gateway.core.shown_state import state_version
 
 _log = logging.getLogger("gateway.console")
 
@@ -71,6 +72,7 @@ class Frame:
         self._templates.filters["shown"] = lambda value, tag: format_value(replace(tag, decimals=None), value)
         self._templates.filters["exact"] = exact
         self._templates.filters["advice"] = Markup("<gateway-advice>{}</gateway-advice>").format  # advice.js
+        self._templates.globals["version_of"] = state_version
         self._templates.globals["render"] = _render_panel
 
     def render(

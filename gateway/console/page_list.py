@@ -185,7 +185,7 @@ _PAGES: Final = (
         menu="Users",
         icon="users",
         order=90,
-        scripts=("forms.js",),
+        scripts=("users.js",),
     ),
     Page(path="/you", template="you.html", show=show_account, scripts=("forms.js",)),
 )

@@ -245,7 +245,7 @@ class FleetRoutes:
                 role=Role.ENGINEER,
                 handle=self._install,
                 summary="Install a roll-out now, without waiting for this gateway's turn. Its windows "
-                "still apply.",
+                "still apply. A stopped roll-out is rejected.",
             ),
         )
 
@@ -322,7 +322,13 @@ class FleetRoutes:
 
     async def _install(self, request: Request) -> Response:
         number = request.variables["number"]
-        return await self._change(request, self._agent, "install", f"roll-out {number}", {"rollout": number})
+        return await self._change(
+            request,
+            self._agent,
+            "install",
+            f"roll-out {number}",
+            {"rollout": number, "unless_stopped": "yes"},
+        )
 
     async def _change(
         self, request: Request, process: _Process, action: str, target: str, arguments: Mapping[str, str]
@@ -335,6 +341,8 @@ class FleetRoutes:
     ) -> Response:
         caller, audit_action = request.caller, f"fleet-{action}"
         await self._log.change(caller, audit_action, target)
+        if request.if_match:
+            arguments = {**arguments, "if_match": request.if_match}
         try:
             return await process.forward(request, action, arguments)
         except ApiError as error:

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.api.request import ApiError
-from gateway.console.page import Page, PageRequest, SystemEntry
+from gateway.console.page import Page, PageRequest, Panel, SystemEntry
 from gateway.core.formatting import duration, size
 
 GATEWAYS_SHOWN: Final = 100
@@ -18,17 +18,45 @@ AUDIT_LINES_SHOWN: Final = 500
 async def show_fleet_tokens(request: PageRequest) -> dict[str, Any]:
     """Return the tokens, newest first, or why the fleet server does not list them."""
     try:
-        return {"tokens": (await request.read("/fleet/tokens"))[::-1], "error": ""}
+        tokens = (await request.read("/fleet/tokens"))[::-1]
     except ApiError as rejection:
         if rejection.problem.status not in {404, 409, 503}:
             raise
         return {"tokens": [], "error": rejection.problem.detail}
+    fleet, _ = await _read(request, "/fleet", "limit=0")
+    return {"tokens": tokens, "error": "", "groups": _groups(fleet)}
+
+
+def _groups(fleet: dict[str, Any] | None) -> list[str]:
+    """Return the groups to which something is published, or awaits approval."""
+    if fleet is None:
+        return []
+    current = (rollout for rollout in fleet["rollouts"] if rollout["state"] != "replaced")
+    published = {group for rollout in current for group in rollout["groups"]}
+    return sorted(published | {pending["group"] for pending in fleet["awaiting"]})
+
+
+async def show_stopped_rollouts(request: PageRequest) -> dict[str, Any]:
+    """Return the stopped roll-outs for the Overview of a fleet server."""
+    fleet = (await _read(request, "/fleet", "limit=0"))[0] if await _is_in_fleet(request) else None
+    if fleet is None:
+        return {"stopped": []}
+    from gateway.fleet.server.views import is_by_operator
+
+    stopped = [rollout for rollout in fleet["rollouts"] if rollout["state"] == "stopped"]
+    has_failed = any(not is_by_operator(rollout["reason"]) for rollout in stopped)
+    return {
+        "stopped": stopped,
+        "is_by_operator": is_by_operator,
+        "advice": "This gateway works, but a roll-out has stopped." if has_failed else "",
+    }
 
 
 async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
     """Return the fleet page's data: roll-outs, versions, and the gateways that match the filter."""
     from gateway.fleet.agent.views import EXPIRY_WARNING_S  # imported lazily: only needed in a fleet
     from gateway.fleet.condition_text import format_condition
+    from gateway.fleet.report import saved_copies_version
     from gateway.fleet.server.views import GatewayView, is_by_operator
 
     parameters = page_request.request.query_params
@@ -47,6 +75,8 @@ async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
         "duration": duration,
         "size": size,
         "fleet": fleet,
+        "groups": _groups(fleet),
+        "saved_copies_version": saved_copies_version,
         "is_by_operator": is_by_operator,
         "fleet_error": error,
         "find": find,
@@ -72,9 +102,16 @@ async def show_fleet_audit(page_request: PageRequest) -> dict[str, Any]:
 async def show_updates(page_request: PageRequest) -> dict[str, Any]:
     """Return the updates page's data: what this gateway runs, and its pending updates."""
     from gateway.fleet.agent.views import AgentView  # imported lazily: only needed in a fleet
+    from gateway.fleet.report import saved_copies_version
+    from gateway.fleet.server.views import is_by_operator
 
     agent, error = await _read(page_request, "/updates")
-    return {"agent": agent and msgspec.convert(agent, AgentView), "fleet_error": error}
+    return {
+        "agent": agent and msgspec.convert(agent, AgentView),
+        "fleet_error": error,
+        "saved_copies_version": saved_copies_version,
+        "is_by_operator": is_by_operator,
+    }
 
 
 async def _read(page_request: PageRequest, path: str, query: str = "") -> tuple[Any, str]:
@@ -126,4 +163,5 @@ PAGES: Final = (
         order=21,
         scripts=("forms.js",),
     ),
+    Panel(slot="overview", template="overview_rollouts.html", show=show_stopped_rollouts),
 )

@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 ROLLING_BACK: Final = "it goes back: "
+ROLLBACK_FAILED: Final = "the rollback failed too"
 NO_DISK_SPACE: Final = "there is no room for it"
 CLOCK_IS_BEHIND: Final = (
     "its window cannot open: the gateway's clock is behind the date of the newest publication; set the clock"

@@ -10,9 +10,11 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.core.oldest_peer import is_too_old
+from gateway.core.shown_state import state_version
 from gateway.fleet.condition import Condition, problem_types
 from gateway.fleet.diagnostics import FileRequest
 from gateway.fleet.manifest import Count, Kind, Name, Sha256
+from gateway.fleet.reasons import ROLLBACK_FAILED, ROLLING_BACK
 
 REPORT_BYTES_MAX: Final = 256_000
 REASON_CHARACTERS_MAX: Final = 2000
@@ -157,6 +159,23 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The age at which the next report is clearly overdue; None if the interval is unknown."""
         return 2 * self.ask_s + 60 if self.ask_s else None
 
+    def rolled_back_to(self, update: Update, kind: Kind, name: str) -> str:
+        """Return what runs after a failed update of this kind and name, such as `version 2`.
+
+        Return an empty string unless its rollback is complete.
+        """
+        if update.phase != "failed" or ROLLBACK_FAILED in update.reason or ROLLING_BACK in update.reason:
+            return ""
+        version = next(
+            (item.version for item in self.installed if (item.kind, item.name) == (kind, name)), ""
+        )
+        return f"version {version}" if version else "its previous state"
+
+
+def saved_copies_version(copies: Iterable[SavedCopy]) -> str:
+    """Return the version of the saved copies that an operator acknowledges."""
+    return state_version([copy.id for copy in copies])
+
 
 def too_old_release(installed: Iterable[Installed]) -> str | None:
     """Return the version of a gateway's release if it is too old."""
@@ -184,6 +203,13 @@ class Permit(msgspec.Struct, frozen=True, kw_only=True):
     attempt: Count = 1
 
 
+class Stop(msgspec.Struct, frozen=True, kw_only=True):
+    """Why a roll-out was stopped, and when by the server's clock."""
+
+    reason: Reason
+    since_ms: Milliseconds
+
+
 class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The server's response to a report.
 
@@ -204,6 +230,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     upload: tuple[FileRequest, ...] = ()  # logs and support files that an administrator has requested
     stopped: tuple[Count, ...] = ()  # roll-outs that must not start together with a permitted one
     acknowledged: tuple[Short, ...] = ()  # the `id` of each reported `SavedCopy` that is acknowledged
+    stops: dict[Count, Stop] = {}  # the stopped roll-outs that the gateway has not kept
 
 
 def persistent_part(report: Report) -> tuple[Report, frozenset[str] | None]:

@@ -20,6 +20,7 @@ from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 # audit series that do not record user actions
+_DISCARDS: Final = ("delete", "dismiss", "forget")  # these have an entry for each document
 _EXCLUDED_SERIES: Final = frozenset({"bridges", "alarm-history", "traffic"})
 
 
@@ -158,9 +159,13 @@ class Records:
     def _entries(self, series: str) -> Iterator[AuditEntry]:
         for line in newest_lines(self._directory, series):
             try:
-                yield _entry(series, msgspec.json.decode(line))
+                record = msgspec.json.decode(line)
             except msgspec.MsgspecError:  # torn by a power cut; the gateway reports that at startup
                 continue
+            if record.get("did") in _DISCARDS and record.get("outcome") == "done" and record.get("ids"):
+                yield from (_entry(series, {**record, "ids": [id_]}) for id_ in reversed(record["ids"]))
+            else:
+                yield _entry(series, record)
 
 
 def _local(time: str, zone: ZoneInfo) -> str:

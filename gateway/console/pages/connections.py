@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.pages.devices import ROWS_MAX, ListQuery
+from gateway.core.health.attention import describe_state
 
 
 async def show_connections(request: PageRequest) -> dict[str, Any]:
@@ -33,6 +34,7 @@ async def show_connections(request: PageRequest) -> dict[str, Any]:
         "listings": shown,
         "offered": offered,
         "states": {(component["kind"], component["name"]): component for component in components},
+        "describe_state": describe_state,
         "query": query,
         "current": query.pages(0)["current"],
         "failure": failure,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -9,6 +10,7 @@ from urllib.parse import quote, urlencode
 from gateway.api.request import ApiError
 from gateway.console.page import PageRequest
 from gateway.console.pages.devices import ROWS_MAX, ListQuery
+from gateway.core.formatting import format_count
 from gateway.core.health.accounting import DropReason, ReceiverKind
 
 
@@ -28,9 +30,20 @@ async def show_uplink(request: PageRequest) -> dict[str, Any]:
         "uplink": uplink,
         "details": await request.fill("uplink-details") if uplink else (),
         "other_uplinks": [other["name"] for other in status["uplinks"] if other is not uplink],
-        "topics": topics[query.first : query.first + ROWS_MAX],
+        "topics": [
+            {**topic, "fill": _dialog_fields([topic], id=topic["topic"], topic=topic["topic"])}
+            for topic in topics[query.first : query.first + ROWS_MAX]
+        ],
+        "all_topics": _dialog_fields(topics),
         "paging": query.pages(len(topics)),
     }
+
+
+def _dialog_fields(topics: list[dict[str, Any]], **others: str) -> dict[str, Any]:
+    """Return what a dialog shows of rejected messages, and sends back so that it acts only on these."""
+    shown = [{key: topic[key] for key in ("topic", "messages", "since")} for topic in topics]
+    amount = format_count(sum(topic["messages"] for topic in topics), "message")
+    return {"amount": amount, "shown": json.dumps(shown), **others}
 
 
 async def show_server(request: PageRequest) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from gateway.console.page import PageRequest
 from gateway.console.pages.diagnosis import diagnose_tag
 from gateway.console.pages.trends import read_recording
 from gateway.core.encoding.float32 import shortest_floats
+from gateway.core.shown_state import state_version
 
 CHANGES: Final = 10
 
@@ -39,6 +40,7 @@ async def show_tag(request: PageRequest) -> dict[str, Any]:
         "tag_path": ["devices", device, "tags", tag],  # of its entry in the configuration
         "recording": {},
         "diagnosis": None,
+        "overrides_version": "",
         **dict.fromkeys(("actions", "warnings", "status", "details", "notices", "overrides", "changes"), ()),
     }
     is_whole = part not in {"status", "people", "way", "why"}
@@ -70,10 +72,10 @@ async def _manual_changes(request: PageRequest, row: Row) -> dict[str, Any]:
         request.read("/interventions"),
         request.read("/changes", query=f"limit={CHANGES}&tag={quote(row.name)}"),
     )
+    overrides = [override for override in interventions["interventions"] if override["tag"] == row.name]
     return {
         "notices": notices,
-        "overrides": [
-            intervention for intervention in interventions["interventions"] if intervention["tag"] == row.name
-        ],
+        "overrides": overrides,
+        "overrides_version": state_version([(item["kind"], item["by"], item["since"]) for item in overrides]),
         "changes": changes["changes"],
     }

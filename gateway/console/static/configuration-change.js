@@ -41,17 +41,17 @@ export function isAutomatic(change) {
 export async function confirmIfHealthy(change) {
   if (!change || !isAutomatic(change) || change.is_confirmed || change.phase !== "observing" || change.problems.length) return;
   try {
-    await confirmChange({});
+    await confirmChange(change, {});
   } catch (error) {
     if (error.status !== 409) throw error; // 409: another tab was first
   }
 }
 
 /** Confirms over a new connection. The console closes each older connection that is used, so retry until the browser opens one. */
-async function confirmChange(content) {
+async function confirmChange(change, content) {
   for (let left = CONNECTIONS_MAX; ; left -= 1) {
     try {
-      await api("POST", "config/confirm", content);
+      await api("POST", "config/confirm", content, { version: change.applied_ms });
       return;
     } catch (error) {
       if (error.problem?.field !== "connection" || left === 0) throw error;
@@ -84,9 +84,9 @@ export function pendingActions(change) {
   if (change.phase !== "observing") return [];
   const canOverride = change.problems.length || (change.is_confirmed && change.awaited.length);
   return [
-    !change.is_confirmed && !isAutomatic(change) && ["Confirm", () => confirmChange({})],
-    canOverride && ["Confirm anyway", () => confirmChange({ anyway: true })],
-    ["Roll back", () => api("POST", "config/rollback", {})],
+    !change.is_confirmed && !isAutomatic(change) && ["Confirm", () => confirmChange(change, {})],
+    canOverride && ["Confirm anyway", () => confirmChange(change, { anyway: true })],
+    ["Roll back", () => api("POST", "config/rollback", {}, { version: change.applied_ms })],
   ].filter(Boolean);
 }
 

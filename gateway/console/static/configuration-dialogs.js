@@ -52,13 +52,13 @@ export async function showSecrets(changed) {
     changed();
   };
   const rows = secrets.map(({ name, source, changed_ms: ms }) => element("tr", {}, element("th", { scope: "row" }, name), element("td", {}, timeText(ms)),
-    element("td", {}, source === "machine" ? "set by root on the machine" : button("Replace", () => showSecretDialog(name, refresh), "quiet"))));
+    element("td", {}, source === "machine" ? "set by root on the machine" : button("Replace", () => showSecretDialog(name, ms, refresh), "quiet"))));
   document.getElementById("secrets").replaceChildren(
     rows.length ? element("table", {}, element("thead", {}, element("tr", {}, ["Name", "Last changed"].map((title) => element("th", {}, title)), element("td"))), element("tbody", {}, rows)) : "",
-    element("p", {}, button("Add secret", () => showSecretDialog("", refresh))));
+    element("p", {}, button("Add secret", () => showSecretDialog("", 0, refresh))));
 }
 
-function showSecretDialog(existingName, onSaved) {
+function showSecretDialog(existingName, changedMs, onSaved) {
   const name = element("input", { name: "name", required: true, pattern: "[A-Za-z0-9_][A-Za-z0-9_.\\-]*", autocomplete: "off", autocapitalize: "none" });
   name.value = existingName;
   name.readOnly = Boolean(existingName);
@@ -67,12 +67,13 @@ function showSecretDialog(existingName, onSaved) {
   const run = (method, content) => async () => {
     if (method === "PUT" && !(name.reportValidity() && value.reportValidity())) return;
     try {
-      await api(method, `config/secrets/${encodeURIComponent(name.value)}`, content && content());
+      await api(method, `config/secrets/${encodeURIComponent(name.value)}`, content && content(), { version: changedMs });
       close();
       await onSaved();
     } catch (error) {
       errorNotice.hidden = false;
       errorNotice.textContent = error.message;
+      if (error.status === 409) await onSaved();
     }
   };
   show(existingName ? `Replace ${existingName}` : "Add secret", element("label", {}, "Name", name), element("label", {}, "Password, token or key", value), errorNotice,

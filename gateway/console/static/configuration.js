@@ -387,6 +387,7 @@ function notice(kind, level, text = "", actions = []) {
     notices.delete(kind);
   } else if (existing?.labels === labels) {
     existing.line.firstChild.textContent = text;
+    existing.line.querySelectorAll("button").forEach((button, index) => { [, button.onclick] = actions[index]; });
   } else {
     existing?.line.remove();
     const buttons = actions.map(([label, run]) => element("button", { type: "button", onclick: run }, label));

@@ -22,10 +22,11 @@ const proxyProblem = ({ status }) => ({
 
 /**
  * Sends a request to the console's API; a file is sent unchanged. If it is rejected, throws an Error with `status` and `problem`.
- * Pass `parseJson` as `parse` where 64-bit integers must be exact.
+ * Pass `parseJson` as `parse` where 64-bit integers must be exact, and as `version` that of the state which the user saw.
  */
-export async function api(method, path, content, { parse = JSON.parse, isRetry = false } = {}) {
+export async function api(method, path, content, { parse = JSON.parse, version = null, isRetry = false } = {}) {
   const headers = { "X-CSRF-Token": body.dataset.csrf };
+  if (version !== null) headers["If-Match"] = `"${version}"`;
   const isRaw = content === undefined || content instanceof Blob;
   if (!isRaw) headers["Content-Type"] = "application/json";
   const text = isRaw ? content : toJson(content);
@@ -38,7 +39,7 @@ export async function api(method, path, content, { parse = JSON.parse, isRetry =
   const parsed = response.status === 204 ? null : isFromProxy(response) ? proxyProblem(response) : parse(await response.text());
   if (!isRetry && (response.status === 401 || parsed?.field === "X-CSRF-Token")) {
     await renew();
-    return api(method, path, content, { parse, isRetry: true });
+    return api(method, path, content, { parse, version, isRetry: true });
   }
   if (!response.ok) throw Object.assign(new Error(parsed.detail || parsed.title), { status: response.status, problem: parsed });
   return parsed;

@@ -27,7 +27,7 @@ export function openDialog(id, title, ...content) {
 }
 
 /** Asks a question, and calls `act()` if the user agrees. An error stays in the dialog. Resolves to whether it succeeded. */
-export function ask({ title, text, label, act }) {
+export function ask({ title, text, label, act, refusal = "Cancel" }) {
   return new Promise((resolve) => {
     const failure = element("p", { className: "notice bad", role: "alert", hidden: true });
     const agree = button(label, async () => {
@@ -41,7 +41,21 @@ export function ask({ title, text, label, act }) {
       }
     }, "main");
     const dialog = openDialog("question", title, element("p", {}, text), failure,
-      element("div", { className: "dialog-actions" }, button("Cancel", () => dialog.close()), agree));
+      element("div", { className: "dialog-actions" }, button(refusal, () => dialog.close()), agree));
     dialog.addEventListener("close", () => resolve(dialog.returnValue === "done"));
   });
+}
+
+/** Returns the function for a dialog's Cancel button. Like the Escape key, it asks first while `isEdited()` is true. */
+export function confirmClosing(dialog, isEdited) {
+  async function close() {
+    const question = { title: "Close the form?", text: "What you have entered is lost.", label: "Close", refusal: "Keep editing", act() {} };
+    if (!isEdited() || await ask(question)) dialog.close();
+  }
+  dialog.addEventListener("cancel", (event) => {
+    if (event.target !== dialog || !isEdited() || !event.cancelable) return;
+    event.preventDefault();
+    close();
+  });
+  return close;
 }

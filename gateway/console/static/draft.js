@@ -158,7 +158,7 @@ function show(state, level, text, buttons = []) {
   Object.assign(bar, { hidden: !text, className: level });
   bar.dataset.state = state;
   if (message.textContent !== text) message.textContent = text;
-  const labels = buttons.map(([label]) => label).join("|");
+  const labels = [change?.applied_ms, ...buttons.map(([label]) => label)].join("|"); // a button acts on the change for which it was made
   if (actions.dataset.labels === labels) return;
   actions.dataset.labels = labels;
   actions.replaceChildren(...buttons.map(([label, run, id]) => Object.assign(button(label, run, id ? "main" : null), id && { id })));

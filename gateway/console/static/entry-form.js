@@ -1,7 +1,7 @@
 // The dialog that adds and edits entries of the configuration.
 
 import { editorUrl } from "./configuration-review.js";
-import { ask, button, openDialog, useStyles } from "./dialogs.js";
+import { button, confirmClosing, openDialog, useStyles } from "./dialogs.js";
 import { edit } from "./draft.js";
 import { element, helpLink, richText } from "./elements.js";
 import { faultElsewhere, faultText, sentence } from "./entry-faults.js";
@@ -38,7 +38,7 @@ class EntryForm {
       plan.readOnly ? notice("uncertain", plan.readOnly.read_only, plan.readOnly) : null,
       plan.notice ? notice("", plan.notice.text, plan.notice.place) : null,
       element("fieldset", { disabled: Boolean(plan.readOnly) }, plan.nodes), this.failures, this.test?.result,
-      element("div", { className: "dialog-actions" }, advice?.node, element("span", { className: "start actions" }, this.test?.button, remove, help), button("Cancel", () => dialog.close()), save));
+      element("div", { className: "dialog-actions" }, advice?.node, element("span", { className: "start actions" }, this.test?.button, remove, help), button("Cancel", confirmClosing(dialog, () => this.isEdited)), save));
     advice?.update();
     this.node.addEventListener("input", () => {
       this.isEdited = true;
@@ -52,11 +52,6 @@ class EntryForm {
         const operations = plan.beforeSave ? await plan.beforeSave(request, save) : request.operations;
         if (operations) await this.save({ ...request, operations });
       });
-    });
-    dialog.addEventListener("cancel", async (event) => {
-      if (!this.isEdited || !event.cancelable) return;
-      event.preventDefault();
-      if (await ask({ title: "Close the form?", text: "What you have entered is lost.", label: "Close", act() {} })) dialog.close();
     });
   }
 

@@ -43,6 +43,8 @@ if (writeDialog) attachWriteDialog(writeDialog, tag);
 
 // Substituting, blocking, inhibiting
 
+const shownOverrides = () => ({ version: document.getElementById("overrides-version").value });
+
 const holdDialog = document.getElementById("hold");
 if (holdDialog) {
   const form = holdDialog.querySelector("form");
@@ -62,16 +64,16 @@ if (holdDialog) {
     event.preventDefault();
     const request = Object.fromEntries([...new FormData(form)].filter(([name, text]) => text !== "" && (name !== "value" || !value.closest("label").hidden)));
     try {
-      const { interventions } = await api("PUT", `interventions/${path}`, request);
+      const { interventions } = await api("PUT", `interventions/${path}`, request, shownOverrides());
       const reason = interventions.find((override) => override.unconfirmed)?.unconfirmed;
       problem.hidden = !reason;
       if (reason) problem.textContent = `Set on this gateway, but not confirmed: ${reason}.`;
       else holdDialog.close();
-      htmx.trigger(document.body, "changed");
     } catch (error) {
       problem.hidden = false;
       problem.textContent = error.message;
     }
+    htmx.trigger(document.body, "changed");
   });
 }
 
@@ -81,7 +83,7 @@ document.body.addEventListener("click", async ({ target }) => {
   const problem = document.getElementById("release-problem");
   problem.hidden = true;
   try {
-    await api("DELETE", `interventions/${path}`);
+    await api("DELETE", `interventions/${path}`, undefined, shownOverrides());
   } catch (error) {
     problem.hidden = false;
     problem.textContent = error.message;

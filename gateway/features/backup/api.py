@@ -226,6 +226,7 @@ class Backups:
 
         async def restart_with_backup(job: Job) -> None:
             assert job.backup is not None
+            request.require_version(str(job.backup.created_ms), "another backup has been uploaded meanwhile")
             description = f"{job.backup.gateway}, created at {rfc3339(job.backup.created_ms * 1_000_000)}"
             await self._log.change(caller, "restore", description)
             upload = str(self._jobs.directory / UPLOAD)

@@ -76,6 +76,8 @@ class DocumentQueueView(msgspec.Struct, frozen=True, kw_only=True):
     missed: int = 0  # stored documents that did not fit into its queue, until they are sent or dismissed
     missed_expired: int = 0  # missed documents that are no longer stored, until they are dismissed
     counters: Mapping[str, int] = {}  # driver-specific counters, by description
+    # on `/api/v1`, by action: the If-Match with which it is rejected if the queue changes meanwhile
+    versions: Mapping[str, str] | msgspec.UnsetType = msgspec.UNSET
 
     def missed_warnings(self) -> Iterator[str]:
         """Yield the warnings about the documents that the destination has missed."""
@@ -101,6 +103,9 @@ class DocumentsView(msgspec.Struct, frozen=True, kw_only=True):
     unrouted_total: int = 0  # documents that were accepted but matched no route
     size_bytes: int = 0  # total size of the documents on disk
     limit_bytes: int = 0
+    as_of: str | msgspec.UnsetType = (
+        msgspec.UNSET
+    )  # on `/api/v1`: limits an action to the documents counted here
 
 
 class OutcomeView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -154,6 +159,9 @@ class DocumentRequest(msgspec.Struct, frozen=True, kw_only=True):
     query: DocumentQuery = DocumentQuery()
     overrides: Overrides = NO_OVERRIDES  # for `retry` and `replay`; selecting by ID overrides everything
     is_preview: bool = False  # for `retry` and `replay`
+    as_of: Position | None = None  # `retry`, `delete` and `dismiss` of all leave out later records
+    if_match: str = ""  # see `queue_versions`
+    warned_of: tuple[str, ...] | None = None  # the IDs that had a warning in the preview, if there was one
 
 
 class ContentRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -90,6 +90,9 @@ class QueueAction(msgspec.Struct, frozen=True, kw_only=True):
     ids: Ids = ()  # document IDs; if empty, `retry` applies to all
     preview: bool = False  # only report what `retry` or `replay` would do
     with_later_versions: bool = False  # send partly outdated documents, then their later versions again
+    as_of: str = ""  # from the status of the queues; `retry` of all leaves out later dead letters
+    # the IDs that had a warning in the preview; nothing is sent if another document has one now
+    warned_of: tuple[str, ...] | None = None
 
 
 class DocumentsToGiveUp(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,6 +100,7 @@ class DocumentsToGiveUp(msgspec.Struct, frozen=True, kw_only=True):
 
     id: list[str] = []
     all: bool = False
+    as_of: str = ""  # from the status of the queues; `all` leaves out later documents
 
 
 class PartOfFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -255,7 +259,9 @@ class DocumentResource:
         return uncached_response(page.documents[0])
 
     async def _queues(self, _request: Request) -> Response:
-        return json_response(self._service().status())
+        service = self._service()
+        source = service.documents_source()
+        return json_response(service.status() if source is None else source.versioned(service.status()))
 
     async def _change(self, request: Request) -> Response:
         action = request.json(QueueAction)
@@ -278,6 +284,8 @@ class DocumentResource:
             why=action.why,
             is_preview=action.preview,
             overrides=Overrides(adds_later_versions=action.with_later_versions),
+            as_of=action.as_of,
+            warned_of=action.warned_of,
         )
 
     async def _discard_queue(self, request: Request) -> Response:
@@ -287,7 +295,7 @@ class DocumentResource:
         selection = request.fields(DocumentsToGiveUp)
         if bool(selection.id) == selection.all:
             raise ApiError(400, "found no document", field="id", expected="ids, or all=true")
-        return await self._execute(request, action, ids=tuple(selection.id))
+        return await self._execute(request, action, ids=tuple(selection.id), as_of=selection.as_of)
 
     async def _execute(
         self,
@@ -298,6 +306,8 @@ class DocumentResource:
         why: str = "",
         is_preview: bool = False,
         overrides: Overrides = NO_OVERRIDES,
+        as_of: str = "",
+        warned_of: tuple[str, ...] | None = None,
     ) -> Response:
         if not why.isprintable():
             raise ApiError(400, "found control characters", field="why", expected="one line of text")
@@ -309,6 +319,9 @@ class DocumentResource:
             why=why,
             is_preview=is_preview,
             overrides=overrides,
+            as_of=_id("as_of", as_of) if as_of else None,
+            if_match=request.if_match,
+            warned_of=warned_of,
             query=DocumentQuery(ids=tuple(_id("ids", text) for text in ids)),
         )
         return json_response(await with_http_errors(self._source().execute(queue_request)))

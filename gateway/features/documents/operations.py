@@ -34,6 +34,7 @@ NO_DOCUMENT: Final = ((0, 0),)  # an ID that matches no document
 PART_BYTES: Final = 4 << 20  # chunk size when a document is downloaded in parts
 
 Load: TypeAlias = Callable[[int], bytes]
+OnDiscarded: TypeAlias = Callable[[Iterable[Position]], None]  # called even if a later step fails
 
 
 class DocumentOperationError(GatewayError):
@@ -231,12 +232,13 @@ class DocumentOperations:
         overrides: Overrides = NO_OVERRIDES,
         *,
         is_preview: bool = False,
+        as_of: Position | None = None,
     ) -> Resent:
-        """Pass the dead-lettered documents in `ids` to the gate, or all of them if it is empty."""
+        """Pass the dead-lettered documents in `ids` to the gate, or if it is empty, all up to `as_of`."""
         store, selected = self._service.require_open()[0], set(ids)
         await wait_readable(store)  # on a full disk, the lock may not be released
         async with self._lock:
-            records = self._dead_letters(name).records()
+            records = self._dead_letters(name).records(None if ids else as_of)
             await wait_readable(store)
             entries = await self._service.finder.run(
                 lambda: [
@@ -248,15 +250,25 @@ class DocumentOperations:
         _require_all(name, ids, [entry.age.id for entry in entries])
         return resent
 
-    async def delete(self, name: str, ids: tuple[Position, ...] = ()) -> int:
-        """Discard the dead-lettered documents in `ids`, or all of them if it is empty. Return the count.
+    async def delete(
+        self,
+        name: str,
+        ids: tuple[Position, ...] = (),
+        *,
+        as_of: Position | None = None,
+        on_discarded: OnDiscarded = lambda _ids: None,
+    ) -> int:
+        """Discard the dead-lettered documents in `ids`, or if it is empty, all up to `as_of`.
 
-        On a full disk, this takes effect at once, and is saved when there is space: see `is_disk_full`.
+        Return the count. On a full disk, this takes effect at once, and is saved when there is space: see
+        `is_disk_full`.
         """
         letters, (store, _) = self._dead_letters(name), self._service.require_open()
         if store.journal.failure is not None:
             raise store.journal.failure
-        deleted = [id_ for id_ in ids or [*letters] if letters.remove(id_)]
+        selected = ids or [*(letters if as_of is None else letters.ids_upto(as_of))]
+        deleted = [id_ for id_ in selected if letters.remove(id_)]
+        on_discarded(deleted)
         await wait_for_retention(store)
         _require_all(name, ids, deleted)
         return len(deleted)
@@ -266,11 +278,14 @@ class DocumentOperations:
         """Whether changes are waiting for disk space."""
         return self._service.require_open()[0].journal.is_full
 
-    async def discard_queue(self, name: str) -> int:
+    async def discard_queue(self, name: str, *, on_discarded: OnDiscarded = lambda _ids: None) -> int:
         """Discard the queue of a destination that is no longer configured.
 
         Return the number of waiting documents.
         """
+        self.require_queue(name)
+        query = DocumentQuery(destination=name, state="waiting")
+        waiting = await self._service.query_catalogue(lambda catalogue: catalogue.ids(query))
         queue = self.require_queue(name)
         if queue.is_configured:
             raise DocumentOperationError(
@@ -283,7 +298,9 @@ class DocumentOperations:
             )
         store, _ = self._service.require_open()
         count = queue.waiting
+        ids = sorted({*waiting, *store.dead_letters.get(name, ()), *store.missed.ids(name)})
         store.discard_queue(name)
+        on_discarded(ids)
         return count
 
     def _dead_letters(self, name: str) -> DeadLetters:

@@ -16,6 +16,7 @@ from gateway.core.formatting import rfc3339
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.record import Position
 from gateway.features.documents.api import ContentRequest, DocumentRequest
 from gateway.features.documents.records import id_text
 from gateway.features.documents.storage.decisions import Decision
@@ -84,12 +85,17 @@ class DocumentAudit:
         documents: int = 0,
         decisions: Sequence[Decision] = (),
         reason: str = "",
+        affected: Sequence[Position] = (),
     ) -> None:
-        """Record a step of a queue action. The record is on disk when this returns. Raises `StorageError`."""
+        """Record a step of a queue action. The record is on disk when this returns. Raises `StorageError`.
+
+        `affected` has the documents that it has discarded or dead-lettered, so that their history shows it.
+        """
         line = self._line(request.query, by=request.by, did=request.action, outcome=outcome)
         await self._append(
             msgspec.structs.replace(
                 line,
+                ids=tuple(map(id_text, affected)) or line.ids,
                 destination=request.destination,
                 why=request.why,
                 peer=request.peer,

@@ -25,18 +25,20 @@ AUDIT_LABELS: Final = {  # display texts for audit actions whose names are not s
     "aside": "dead-lettered",
     "delete": "discarded",
     "forget": "discarded",
+    "dismiss": "discarded",
 }
 SPANS: Final = {"": "any time", "-1h": "the last hour", "-24h": "the last day", "-7d": "the last week"}
 
 
 async def show_documents(page: PageRequest) -> dict[str, Any]:
     """Return the template context of the Documents page."""
-    queues = await page.glance("/documents/queues")
+    queues = await page.read("/documents/queues")  # not shared, because a rejected dialog refills from it
     return {
         "sources": queues["sources"],
         "destinations": [
             {**destination, "level": _level(destination)} for destination in queues["destinations"]
         ],
+        "as_of": queues.get("as_of", ""),
         "used": queues["size_bytes"],
         "limit": queues["limit_bytes"],
         "outcomes": OUTCOMES,

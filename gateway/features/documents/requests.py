@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from gateway.config.document_models import DocumentsSpec
 from gateway.core.documents.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
@@ -29,13 +30,19 @@ from gateway.features.documents.api import (
     DocumentsDone,
     DocumentsView,
 )
+from gateway.features.documents.confirmed import queue_versions, require_confirmed, require_unchanged
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.missed.catch_up import MissedDocuments
-from gateway.features.documents.operations import DocumentOperationError, DocumentOperations, Load
+from gateway.features.documents.operations import (
+    DocumentOperationError,
+    DocumentOperations,
+    Load,
+    OnDiscarded,
+)
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.readable import Readable, readable
-from gateway.features.documents.records import StoredDocument, id_text
+from gateway.features.documents.records import LANE, StoredDocument, id_text
 from gateway.features.documents.resending.routing import ResendRules, StoredRouter
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.routes import routes_of
@@ -46,6 +53,7 @@ from gateway.features.documents.views import document_view, list_view
 
 DOWNLOADS_MAX: Final = 1000  # concurrent downloads of originals that are tracked
 READERS_MAX: Final = 16  # cached field readers for recently searched field paths
+_AUDITED_ON_FULL_DISK_MAX: Final = 10_000  # IDs in a record; the disk reserve must also last for deliveries
 _UNSAVED: Final = "; the disk is still full, so a restart before there is space may list them again"
 NO_PERMISSION: Final = (
     "reading documents requires a separate permission that no role includes: an administrator grants it on "
@@ -219,13 +227,36 @@ class DocumentRequests:
                 await self._audit.write_search(request.query, by=request.by, peer=request.peer)
             return await _execute(self.operations, self._missed, request)
         await self._audit.write(request, "asked")
+        affected: list[Position] = []
         try:
-            result = await _execute(self.operations, self._missed, request)
+            if request.warned_of is not None and request.action in {"retry", "replay"}:
+                preview = await _execute(self.operations, self._missed, replace(request, is_preview=True))
+                require_confirmed(preview.decisions, request.warned_of)
+            if request.if_match:
+                require_unchanged(request, self.operations.require_queue(request.destination))
+            result = await _execute(self.operations, self._missed, request, affected.extend)
         except GatewayError as error:
-            await self._audit.write(request, "failed", reason=str(error))
+            await self._audit.write(request, "failed", reason=str(error), affected=affected)
             raise
-        await self._audit.write(request, "done", documents=result.documents, decisions=result.decisions)
+        if affected and self.operations.is_disk_full:
+            del affected[_AUDITED_ON_FULL_DISK_MAX:]
+        await self._audit.write(
+            request, "done", documents=result.documents, decisions=result.decisions, affected=affected
+        )
         return result
+
+    def versioned(self, view: DocumentsView) -> DocumentsView:
+        """Add to the current status what limits an action to it."""
+        store = self._service.store
+        if store is None:
+            return view
+        queues = [
+            replace(queue, versions=queue_versions(store.queues[queue.name]))
+            if queue.name in store.queues
+            else queue
+            for queue in view.destinations
+        ]
+        return replace(view, destinations=tuple(queues), as_of=id_text(store.journal.end(LANE)))
 
     # Searching document content
 
@@ -290,7 +321,10 @@ def _reader(kind: DocumentKind | None, field_paths: Iterable[str]) -> FieldReade
 
 
 async def _execute(
-    operations: DocumentOperations, missed: MissedDocuments, request: DocumentRequest
+    operations: DocumentOperations,
+    missed: MissedDocuments,
+    request: DocumentRequest,
+    on_discarded: OnDiscarded = lambda _ids: None,
 ) -> DocumentsDone:
     name, ids = request.destination, request.query.ids
     by = request.by.removeprefix("user:")  # the audit log's prefix for gateway users
@@ -304,6 +338,7 @@ async def _execute(
         case "aside":
             reason_suffix = f": {request.why}" if request.why else ""
             stored = await operations.dead_letter(name, f"dead-lettered by {by}{reason_suffix}")
+            on_discarded([stored.id])
             description = f"{id_text(stored.id)} {stored.label}".rstrip()
             return DocumentsDone(
                 done=f"{description} was dead-lettered, delivery to {name} continues", documents=1
@@ -315,12 +350,14 @@ async def _execute(
             if request.action == "replay":
                 resent = await operations.replay(name, request.query, overrides, is_preview=is_preview)
             else:
-                resent = await operations.retry(name, ids, overrides, is_preview=is_preview)
+                resent = await operations.retry(
+                    name, ids, overrides, is_preview=is_preview, as_of=request.as_of
+                )
             return DocumentsDone(
                 done=resent.describe(name), documents=len(resent.queued), decisions=resent.decisions()
             )
         case "delete":
-            count = await operations.delete(name, ids)
+            count = await operations.delete(name, ids, as_of=request.as_of, on_discarded=on_discarded)
             unsaved = _UNSAVED if operations.is_disk_full else ""
             return DocumentsDone(
                 done=f"dead-lettered documents discarded for {name}: {count}{unsaved}", documents=count
@@ -328,9 +365,9 @@ async def _execute(
         case "catch-up":
             return await missed.catch_up(request)
         case "dismiss" | "dismiss-expired":
-            return await missed.dismiss(request)
+            return await missed.dismiss(request, on_discarded=on_discarded)
         case "forget":
-            count = await operations.discard_queue(name)
+            count = await operations.discard_queue(name, on_discarded=on_discarded)
             return DocumentsDone(
                 done=f"queue of {name} discarded; waiting documents: {count}", documents=count
             )

@@ -59,6 +59,10 @@ class LivePorts(Protocol):
         """Return the report state of a point in a stream: what was last sent."""
         ...
 
+    def delay(self, uplink: str, reported_ns: int | None) -> str:
+        """Return why a report has not been delivered, or an empty string. Its time is monotonic."""
+        ...
+
 
 class ConfiguredTag(msgspec.Struct, frozen=True):
     """A tag's configuration and its position in a layout."""
@@ -365,9 +369,10 @@ class ValueTracer:
     ) -> str:
         if isinstance(configured.spec.model, SuppliedTag):
             return f"each time, together with the other tags of {configured.device}"
-        report_state = None
+        report_state, delay = None, ""
         if self._live is not None and not is_given:
             report_state = self._live.standing(stream_name(rule), configured.layout, configured.column)
+            delay = "" if report_state is None else self._live.delay(rule.uplink, report_state.sent_ns)
         return describe_reporting(
             to_report_policy(rule.model.report),
             deadband_of(configured.layout, configured.column),
@@ -376,6 +381,7 @@ class ValueTracer:
             value=reading.value,
             quality=reading.quality,
             now_ns=self._clock.monotonic_ns(),
+            delay=delay,
         )
 
     # From a command to the device

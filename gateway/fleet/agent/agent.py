@@ -20,6 +20,7 @@ from gateway.aio.tasks.waiting import wait_at_most
 from gateway.config.keys.zones import load_zone
 from gateway.config.plugins.installing import missing_library_message
 from gateway.core.clock import Clock
+from gateway.core.shown_state import is_outdated
 from gateway.fleet.agent.decisions import (
     Situation,
     is_urgent,
@@ -54,7 +55,15 @@ from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.releases.allowance import unsigned_code_warning
-from gateway.fleet.report import IN_PROGRESS, REASON_CHARACTERS_MAX, Orders, Report, Update, has_changed
+from gateway.fleet.report import (
+    IN_PROGRESS,
+    REASON_CHARACTERS_MAX,
+    Orders,
+    Report,
+    Update,
+    has_changed,
+    saved_copies_version,
+)
 from gateway.fleet.settings import Address
 from gateway.fleet.trust.verified import Offer
 from gateway.fleet.updates.install_request import InstallerStatus, InstallRequest
@@ -197,21 +206,26 @@ class Agent:
         await self._supply.verification_ended()
         self._step()
 
-    async def install_now(self, number: str, by: str) -> None:
+    async def install_now(self, number: str, by: str, *, unless_stopped: bool = False) -> None:
         """Install a roll-out at an operator's request, without waiting for a turn, window or cheap hour.
 
         Raises `FleetError`.
         """
         await self._watch.poll()
         offer = demanded_offer(number, self._offers(), self._step(), self._memory)
+        if unless_stopped and (stop := self._memory.stops.get(offer.rollout.number)):
+            raise FleetError(f"nothing was installed, because the roll-out was stopped: {stop.reason}")
         self._memory.notes[offer.rollout.number].demanded_by = by or "an operator at the gateway"
         self._supply.reset_backoffs()
         self._step()
         self._save()
 
-    async def acknowledge(self, by: str) -> None:
-        """Stop reporting the changes on site that updates have replaced so far."""
-        for saved in unacknowledged(self._installer, self._memory):
+    async def acknowledge(self, by: str, *, if_match: str = "") -> None:
+        """Stop reporting the changes on site that updates have replaced so far. Raises `FleetError`."""
+        copies = unacknowledged(self._installer, self._memory)
+        if is_outdated(if_match, saved_copies_version(copies)):
+            raise FleetError("the list of replaced changes has changed meanwhile, so nothing was done")
+        for saved in copies:
             _log.info("replaced local change acknowledged", extra={"file": saved.file, "by": by})
             self._memory.acknowledge((saved.id,))
         self._step()

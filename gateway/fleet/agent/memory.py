@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.staging import Traffic
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.fleet.report import Orders, Report
+from gateway.fleet.report import Orders, Report, Stop
 from gateway.fleet.trust.verified import Verified
 
 _log = logging.getLogger("gateway.fleet")
@@ -64,6 +64,7 @@ class Memory(msgspec.Struct, kw_only=True):
     neighbours: tuple[str, ...] = ()  # as provided by the fleet server
     fallbacks: tuple[int, ...] = ()  # from the last `Orders`
     stopped: tuple[int, ...] = ()
+    stops: dict[int, Stop] = {}
     recalled: tuple[int, ...] = ()  # from all `Orders`: a rollback outlives its roll-out
     go_back: tuple[int, ...] = ()
     acknowledged: tuple[str, ...] = ()  # ids of saved copies
@@ -74,7 +75,7 @@ class Memory(msgspec.Struct, kw_only=True):
 
     def remember(self, orders: Orders) -> None:
         """Store the orders that stay in force after the check-in."""
-        self.fallbacks, self.stopped = orders.fallbacks, orders.stopped
+        self.fallbacks, self.stopped, self.stops = orders.fallbacks, orders.stopped, orders.stops
         self.recalled = _extended(self.recalled, orders.recalled)
         self.go_back = _extended(self.go_back, orders.go_back)
         self.neighbours = orders.neighbours or self.neighbours

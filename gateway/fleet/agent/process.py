@@ -34,6 +34,7 @@ _log = logging.getLogger("gateway.fleet")
 
 POLL_INTERVAL_S: Final = 1.0  # interval for checking the identity, the settings and the current release
 POLL_NOW_TIMEOUT_S: Final = 25.0  # a slower poll continues after `ask-now` has returned
+STOP_CHECK_TIMEOUT_S: Final = 10.0  # for the poll that precedes an installation from the console
 
 
 class _NotJoinedError(FleetError):
@@ -192,11 +193,20 @@ class AgentProcess:
             return await status(request)
 
         async def install(request: LocalRequest) -> AgentView:
-            await self._request(lambda agent: agent.install_now(request.argument("rollout"), request.by))
+            number, unless_stopped = request.argument("rollout"), "unless_stopped" in request.arguments
+            if unless_stopped and self._agent is not None and self._agent.gateway.identity.is_paired:
+                with contextlib.suppress(TimeoutError):  # without a response, the last orders decide
+                    async with asyncio.timeout(STOP_CHECK_TIMEOUT_S):
+                        await self._request(Agent.poll_now)
+            await self._request(
+                lambda agent: agent.install_now(number, request.by, unless_stopped=unless_stopped)
+            )
             return await status(request)
 
         async def acknowledge(request: LocalRequest) -> AgentView:
-            await self._request(lambda agent: agent.acknowledge(request.by))
+            await self._request(
+                lambda agent: agent.acknowledge(request.by, if_match=request.arguments.get("if_match", ""))
+            )
             return await status(request)
 
         return {

@@ -116,6 +116,7 @@ def view_of(identity: Identity, settings: FleetSettings, memory: Memory) -> Agen
                 name=offer.rollout.name,
                 version=offer.rollout.version,
                 notes="" if offer.manifest is None else offer.manifest.notes,
+                stop=memory.stops.get(offer.rollout.number),
             )
             for offer in (() if verified is None else (*verified.offers, *verified.fallbacks))
             if offer.rollout.number in memory.fallbacks or (verified is not None and offer in verified.offers)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
@@ -9,7 +10,7 @@ import msgspec
 from gateway.core.formatting import duration
 from gateway.fleet.identity import Identity, StickRule
 from gateway.fleet.manifest import Kind
-from gateway.fleet.report import FAILURES, Report
+from gateway.fleet.report import FAILURES, Report, Stop, Update
 
 UNREACHED_S_MIN: Final = 6 * 3600  # warn after this long, or after four times `ask` if that is longer
 EXPIRY_WARNING_S: Final = 14 * 86_400
@@ -23,6 +24,7 @@ class OfferView(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     version: str
     notes: str = ""
+    stop: Stop | None = None  # if the roll-out was stopped at the last contact with the server
 
     @property
     def title(self) -> str:
@@ -66,15 +68,31 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
         """Return a roll-out's human-readable title, such as `maps meters 1.4`."""
         return next((offer.title for offer in self.offers if offer.rollout == rollout), f"roll-out {rollout}")
 
+    def stop_of(self, rollout: int) -> Stop | None:
+        """Return why and when a roll-out was stopped, or None."""
+        return next((offer.stop for offer in self.offers if offer.rollout == rollout), None)
+
+    def rolled_back_to(self, update: Update) -> str:
+        """Return what runs after a failed update, or an empty string; see `Report.rolled_back_to`."""
+        offer = next((offer for offer in self.offers if offer.rollout == update.rollout), None)
+        if offer is None or self.report is None:
+            return ""
+        return self.report.rolled_back_to(update, offer.kind, offer.name)
+
+    def _describe_failure(self, update: Update) -> str:
+        title = self.title_of(update.rollout)
+        if update.since_ms and (version := self.rolled_back_to(update)):
+            time = f"{datetime.fromtimestamp(update.since_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
+            rollback = f"was rolled back to {version} at {time}"
+            return f"{title} has failed, and {rollback}; the cause then: {update.reason}"
+        return f"{title} {'has failed' if update.phase == 'failed' else 'was rejected'}: {update.reason}"
+
     def warnings(self, now_ms: int) -> list[str]:
         """Return one line for each problem that needs an operator's attention."""
         if self.report is None:
             return []
         warnings = [
-            f"{self.title_of(update.rollout)} {'has failed' if update.phase == 'failed' else 'was rejected'}"
-            f": {update.reason}"
-            for update in self.report.updates
-            if update.phase in FAILURES
+            self._describe_failure(update) for update in self.report.updates if update.phase in FAILURES
         ]
         warnings += [
             f"{self.title_of(update.rollout)} is still waiting: {update.reason}"

@@ -29,7 +29,7 @@ from gateway.fleet.installer.progress import Progress
 from gateway.fleet.installer.rules import UpdatePostponedError
 from gateway.fleet.installer.saved_copies import updated_list
 from gateway.fleet.manifest import Kind
-from gateway.fleet.reasons import ROLLING_BACK
+from gateway.fleet.reasons import ROLLBACK_FAILED, ROLLING_BACK
 from gateway.fleet.report import Phase, Update, Wait
 from gateway.fleet.schedule import is_open, waiting_reason
 from gateway.fleet.updates.install_request import board_mark
@@ -166,7 +166,7 @@ class Steps:
                 # The order came too late, and there is no earlier image. Reports must list what runs.
                 self._progress.change(job=_replace_job(job, step="keep", reason=f"cannot roll back: {error}"))
             else:
-                self._end(job, "failed", f"{job.reason}; the rollback failed too: {error}")
+                self._end(job, "failed", f"{job.reason}; {ROLLBACK_FAILED}: {error}")
         except UpdatePostponedError as error:
             self.suspend(job, f"{ROLLING_BACK}{error}", error.cause)
         else:

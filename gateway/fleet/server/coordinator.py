@@ -13,10 +13,11 @@ from msgspec.structs import replace
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few
 from gateway.core.oldest_peer import describe_too_old
+from gateway.core.shown_state import is_outdated
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.local_socket import Action, LocalRequest
-from gateway.fleet.report import Orders, Report, SavedCopy
+from gateway.fleet.report import Orders, Report, SavedCopy, saved_copies_version
 from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.overview import overview
@@ -250,7 +251,9 @@ class Coordinator:
             return list(self._audit.values())
 
         async def shut_out(request: LocalRequest) -> None:
-            await self.shut_out(request.argument("gateway"), by=request.by, why=_parse_reason(request))
+            member = self._state.registry.require_member(request.argument("gateway"))
+            _require_version(request, str(member.admitted_ms), f"{member.gateway} has been admitted again")
+            await self.shut_out(member.gateway, by=request.by, why=_parse_reason(request))
 
         controls = dict.fromkeys(("stop", "resume", "return"), self._control_rollout)
         return {
@@ -267,6 +270,9 @@ class Coordinator:
         contact = registry.contacts.get(gateway)
         if contact is None or not (copies := contact.saved_copies):
             raise FleetError(f"{gateway} reports no replaced change on site: there is nothing to acknowledge")
+        _require_version(
+            request, saved_copies_version(copies), f"the replaced changes of {gateway} have changed"
+        )
         contact = replace(contact, acknowledged=tuple([copy.id for copy in contact.report.saved_copies]))
         registry.set_contact(contact)
         self._unsaved[f"reports/{gateway}"] = msgspec.json.encode(contact)
@@ -282,6 +288,7 @@ class Coordinator:
             progress.stop(_with_reason(f"by {request.by}", reason), now)
             description = f"stopped {name}"
         elif request.action == "resume":
+            _require_version(request, progress.state_version(), f"{name} has changed")
             retry = request.arguments.get("retry") == "yes"
             progress.resume(now, retry=retry)
             description = f"resumed {name}" + ", retrying failed gateways" * retry
@@ -375,6 +382,11 @@ class Coordinator:
 
     def _now(self) -> ClockReading:
         return ClockReading(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
+
+
+def _require_version(request: LocalRequest, version: str, changed: str) -> None:
+    if is_outdated(request.arguments.get("if_match", ""), version):
+        raise FleetError(f"{changed} meanwhile, so nothing was done")
 
 
 def _parse_reason(request: LocalRequest) -> str:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
-from gateway.fleet.report import IN_PROGRESS, Orders, Permit, Report, Update, Wait
+from gateway.fleet.report import IN_PROGRESS, Orders, Permit, Report, Stop, Update, Wait
 from gateway.fleet.rollout import GroupPlan, Policy, Rollout
 from gateway.fleet.server.clones import Clones
 from gateway.fleet.server.fallbacks import fallbacks_for
@@ -22,6 +22,7 @@ from gateway.fleet.server.registry import Registry
 from gateway.fleet.server.storage.rollout_records import RolloutRecord
 
 POLL_INTERVAL_S_MAX: Final = 120  # longest poll interval while a gateway waits for its turn or is updating
+STOP_CHARACTERS_MAX: Final = 300  # of the reason, which every response repeats while a roll-out is stopped
 
 
 class FleetState:
@@ -167,6 +168,7 @@ class FleetState:
         start: list[Permit] = []
         go_back: list[int] = []
         stopped: list[int] = []
+        stops: dict[int, Stop] = {}
         waits_s: list[int] = []
         for number in sorted(started_rollouts(report).intersection(recalled)):
             record = self.rollouts[number].record
@@ -184,6 +186,10 @@ class FleetState:
                 start.append(Permit(rollout=rollout.number, attempt=progress.turns[gateway].attempt))
             if not self._may_join_job(progress, report, update, now):
                 stopped.append(rollout.number)
+            if (record := progress.record).state == "stopped" and outcome != "kept":
+                stops[rollout.number] = Stop(
+                    reason=record.reason[:STOP_CHARACTERS_MAX], since_ms=record.since_ms
+                )
             is_staged = update is not None and update.cause in {Wait.TRANSFER, Wait.CONDITION}
             if is_ready or is_staged or outcome == "under way":
                 waits_s.append(_poll_interval_s(rollout.policy))
@@ -200,6 +206,7 @@ class FleetState:
             start=tuple(start),
             go_back=tuple(go_back),
             stopped=tuple(stopped),
+            stops=stops,
             acknowledged=self.registry.contacts[gateway].acknowledged,
             neighbours=self.registry.neighbours(report) if self._may_fetch(report) else (),
             ask_again_s=min(waits_s, default=0),

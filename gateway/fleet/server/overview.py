@@ -15,6 +15,7 @@ from gateway.fleet.identity import Member
 from gateway.fleet.reasons import Cause
 from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration
 from gateway.fleet.report import FAILURES, Report, Update, too_old_release
+from gateway.fleet.rollout import Rollout
 from gateway.fleet.server.clones import describe
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.progress import ClockReading, RolloutProgress, stage_size
@@ -133,17 +134,30 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: ClockReading) ->
         tried=len(progress.slot_owners),
         may_retry=bool(failures or to_retry) and not record.is_recalled,
         is_recalled=record.is_recalled,
+        state_version=progress.state_version(),
         under_way=outcomes["under way"],
         failed=outcomes["failed"],
         returned=outcomes["returned"],
         waiting=gateways - outcomes.total() + outcomes["open"],
         failures=tuple(
             [
-                Failure(gateway=name, reason=failure_reason, since_ms=at)
+                Failure(
+                    gateway=name,
+                    reason=failure_reason,
+                    since_ms=at,
+                    rolled_back_to=_rolled_back_to(state, name, rollout),
+                )
                 for at, name, failure_reason in failures[:FAILURES_SHOWN]
             ]
         ),
     )
+
+
+def _rolled_back_to(state: FleetState, gateway: str, rollout: Rollout) -> str:
+    if (contact := state.registry.contacts.get(gateway)) is None:
+        return ""
+    updates = (update for update in contact.report.updates if update.rollout == rollout.number)
+    return next((contact.report.rolled_back_to(update, rollout.kind, rollout.name) for update in updates), "")
 
 
 def _state_of(state: FleetState, progress: RolloutProgress, now: ClockReading) -> tuple[RolloutState, str]:
@@ -188,7 +202,11 @@ def _gateway(state: FleetState, member: Member, now: ClockReading) -> GatewayVie
         is_stored = member.gateway not in state.registry.last_report_s
         is_old = is_stored and (now.wall_ms - contact.heard_ms) / 1000 > valid_s
         view = replace(view, is_outdated=contact.by_stick or is_overdue or is_old)
-    return replace(view, attention=tuple(attention_reasons(view, now.wall_ms, is_overdue=is_overdue)))
+    return replace(
+        view,
+        admitted_ms=member.admitted_ms,
+        attention=tuple(attention_reasons(view, now.wall_ms, is_overdue=is_overdue)),
+    )
 
 
 def _last_report(state: FleetState, member: Member, now: ClockReading) -> GatewayView:
@@ -284,7 +302,13 @@ def _updates(state: FleetState, report: Report, now: ClockReading) -> Iterator[U
             reason = f"{100 * update.fetched_bytes // update.total_bytes} %"
         since_ms = update.since_ms if turn is None else turn.since_ms
         yield replace(
-            _update_view(report, update, rollout.title), phase=phase, reason=reason, since_ms=since_ms
+            _update_view(report, update, rollout.title),
+            phase=phase,
+            reason=reason,
+            since_ms=since_ms,
+            rolled_back_to=report.rolled_back_to(update, rollout.kind, rollout.name)
+            if phase == "failed"
+            else "",
         )
 
 

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from gateway.core.formatting import duration
+from gateway.core.shown_state import state_version
 from gateway.fleet.errors import FleetError
 from gateway.fleet.recipients import awaits_configuration
 from gateway.fleet.report import FAILURES, IN_PROGRESS, Update, Wait
@@ -275,6 +276,13 @@ class RolloutProgress:
             self.record = replace(self.record, is_finished=is_finished, since_ms=now.wall_ms)
 
     # Operator commands
+
+    def state_version(self) -> str:
+        """Return the version of what a resumption overrides: the stop, the failures and the drift."""
+        affected = sorted(
+            name for name, turn in self.turns.items() if turn.outcome == "failed" or turn.needs_retry
+        )
+        return state_version(self.record.state, self.record.reason, affected)
 
     def stop(self, reason: str, now: ClockReading) -> None:
         """Stop starting new gateways. Updates in progress are completed. Raises `FleetError`."""

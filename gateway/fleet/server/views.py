@@ -23,6 +23,7 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True):
     gateway: str
     reason: str
     since_ms: int
+    rolled_back_to: str = ""  # such as `version 2`; empty unless it has reported a complete rollback
 
 
 class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,6 +53,9 @@ class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
     tried: int = 0  # waiting gateways that have tried it, and keep their slot in the stage
     may_retry: bool = False  # a retry would apply to at least one gateway
     is_recalled: bool = False  # its rollback is in force, even if it is replaced
+    state_version: str = (
+        ""  # as If-Match, it keeps `resume` from applying to failures or drift that came later
+    )
 
 
 def is_by_operator(reason: str) -> bool:
@@ -78,11 +82,13 @@ class UpdateView(msgspec.Struct, frozen=True, kw_only=True):
     since_ms: int = 0
     cause: str = ""  # the type of a wait, such as `prerequisite`
     is_overdue: bool = False  # the wait or the rollback needs attention
+    rolled_back_to: str = ""  # such as `version 2`; empty unless it has reported a complete rollback
 
     @property
     def summary(self) -> str:
         """A one-line summary, such as `maps meters 1.4: failed, REASON`."""
-        return f"{self.title}: {self.phase}" + f", {self.reason}" * bool(self.reason)
+        rollback = f" (rolled back to {self.rolled_back_to})" * bool(self.rolled_back_to)
+        return f"{self.title}: {self.phase}" + f", {self.reason}" * bool(self.reason) + rollback
 
 
 class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,6 +112,7 @@ class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
     attention: tuple[str, ...] = ()  # all reasons why it needs attention
     boards: tuple[BoardImage, ...] = ()  # the images that its boards run
     saved_copies: tuple[SavedCopy, ...] = ()  # replaced changes on site that are not acknowledged
+    admitted_ms: int = 0  # as If-Match, it keeps `shut-out` from applying to a replacement
 
     @property
     def needs_attention(self) -> bool:

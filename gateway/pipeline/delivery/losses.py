@@ -156,7 +156,9 @@ class LossRegister(MonitoredPart):
             seen = {
                 key: loss
                 for loss in (self.current() if shown is None else shown)
-                if (key := _key_of(loss)) in self._losses and self._losses[key].first == loss.first
+                if (latest := self._losses.get(key := _key_of(loss))) is not None
+                and latest.first == loss.first
+                and 0 <= loss.records <= latest.records
             }
             if not (seen or self._read_error or self.may_be_incomplete):
                 return ()
@@ -171,7 +173,7 @@ class LossRegister(MonitoredPart):
             }
             await self._run_in_thread(partial(self._audit_or_defer, line))
             for key, loss in seen.items():
-                if (latest := self._losses.pop(key)) is not loss:
+                if (latest := self._losses.pop(key)) != loss:
                     self._losses[key] = replace(
                         latest, records=latest.records - loss.records, first=loss.last
                     )

@@ -185,13 +185,13 @@ class RejectedMessages:
         self._retries.schedule.reset_backoff()
         self._work_soon()
 
-    async def remove(self, name: bytes, *, to: bytes | None = None) -> int:
-        """Delete a topic's messages, or move them to the topic `to`.
+    async def remove(self, name: bytes, *, to: bytes | None = None, limit: int | None = None) -> int:
+        """Delete a topic's messages or the `limit` oldest, or move them to the topic `to`.
 
         Return their number. Raises `StorageError`.
         """
         await self.sync()
-        removed, total = 0, self.contents.topics.get(name, (0, 0))[0]
+        removed, total = 0, self.contents.topics.get(name, (0, 0))[0] if limit is None else limit
         while removed < total and (topic := self.topics.get(name)) is not None:
             async with self._lock:
                 assert self._file is not None
@@ -209,13 +209,15 @@ class RejectedMessages:
                 break
         return removed
 
-    async def transfer(self, name: bytes, target: RejectedMessages, *, to: bytes) -> int:
-        """Move the messages of a topic to the topic `to` of another store, and return how many.
+    async def transfer(
+        self, name: bytes, target: RejectedMessages, *, to: bytes, limit: int | None = None
+    ) -> int:
+        """Move a topic's messages, or the `limit` oldest, to the topic `to` of another store.
 
-        Each is on the target's disk before it is deleted here. Raises `StorageError`.
+        Return how many. Each is on the target's disk before it is deleted here. Raises `StorageError`.
         """
         await self.sync()
-        moved, total = 0, self.contents.topics.get(name, (0, 0))[0]
+        moved, total = 0, self.contents.topics.get(name, (0, 0))[0] if limit is None else limit
         while moved < total and (topic := self.topics.get(name)) is not None:
             async with self._lock:
                 assert self._file is not None

@@ -130,6 +130,9 @@ class RejectedRequestHandler:
         target = self._stores.get(request.via)
         try:
             async with self._lock:
+                if changed := _changed_topic(request, store):
+                    on_rejected(409, f"some messages of {changed} are gone meanwhile, so nothing was done")
+                    return
                 if request.via and (mismatch := await self._check_format(request, store)):
                     on_rejected(400, mismatch)
                     return
@@ -176,6 +179,8 @@ class RejectedRequestHandler:
     async def _audit(self, request: RejectedActionRequest, outcome: str, **results: object) -> None:
         fields = {key: value for key, value in msgspec.structs.asdict(request).items() if value}
         fields["did"] = fields.pop("action")
+        if fields.pop("shown", None):
+            fields["topics"] = request.topics or [shown.topic for shown in request.shown]
         line = {"time": rfc3339(self._clock.wall_ns()), **fields, "outcome": outcome, **results}
 
         def write() -> None:
@@ -198,23 +203,41 @@ def _view(message: ListedMessage, store: RejectedMessages) -> RejectedMessageVie
 
 
 def _topics(request: RejectedActionRequest, store: RejectedMessages) -> list[bytes]:
-    return [topic.encode() for topic in request.topics] or list(store.topics)
+    names = request.topics or [shown.topic for shown in request.shown]
+    return [name.encode() for name in names] or list(store.topics)
+
+
+def _changed_topic(request: RejectedActionRequest, store: RejectedMessages) -> str:
+    """Return a topic whose oldest messages are no longer those that were shown, or an empty string."""
+    if request.action == "resend" and not (request.to or request.via):  # each message goes where it belongs
+        return ""
+    for shown in request.shown:
+        topic = store.topics.get(name := shown.topic.encode())
+        messages = store.contents.topics.get(name, (0, 0))[0]
+        if topic is None or rfc3339(topic.since_ns) != shown.since or messages < shown.messages:
+            return shown.topic
+    return ""
 
 
 async def _execute(
     request: RejectedActionRequest, store: RejectedMessages, target: RejectedMessages | None
 ) -> RejectedActionResult:
     topics = _topics(request, store)
+    counts = {shown.topic.encode(): shown.messages for shown in request.shown}
+    limits = {topic: counts.get(topic, 0) if counts else None for topic in topics}
     if request.action == "discard":
-        messages = sum([await store.remove(topic) for topic in topics])
-        if not request.topics:
+        messages = sum([await store.remove(topic, limit=limits[topic]) for topic in topics])
+        if not request.topics and not request.shown:
             await store.delete_damaged()
     elif target is not None:
         messages = sum(
-            [await store.transfer(topic, target, to=request.to.encode() or topic) for topic in topics]
+            [
+                await store.transfer(topic, target, to=request.to.encode() or topic, limit=limits[topic])
+                for topic in topics
+            ]
         )
     elif request.to:
-        messages = await store.remove(topics[0], to=request.to.encode())
+        messages = await store.remove(topics[0], to=request.to.encode(), limit=limits[topics[0]])
         store.retry([request.to.encode()])
     else:
         messages = sum(store.contents.topics.get(topic, (0, 0))[0] for topic in topics)

@@ -28,10 +28,11 @@ def describe_reporting(
     value: Value,
     quality: Quality,
     now_ns: int,
+    delay: str = "",
 ) -> str:
     """Describe whether a value was sent and when it is sent next.
 
-    Without `standing`, describe only the rule.
+    Without `standing`, describe only the rule. `delay` says why the last report has not been delivered.
     """
     if policy.on is ReportOn.SCAN:
         return "each time it is read"
@@ -44,6 +45,8 @@ def describe_reporting(
     if standing is None:
         return trigger
     since = "" if standing.sent_ns is None else f" {(now_ns - standing.sent_ns) / 1e9:.1f} s ago"
+    if delay:
+        return f"{delay}; a value is stored for sending {trigger}"
     if standing.is_held:
         return f"rate-limited: sent{since}, and at most every {duration_text(policy.min_ns)}"
     if (standing.last, standing.quality) == (value, quality):

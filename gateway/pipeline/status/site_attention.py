@@ -55,6 +55,12 @@ def assess_site(
         for cause in _causes_of(verdict, has_losses=has_losses)
     ]
     ranked += _tag_causes(states, report.links, devices, is_consequence)
+    if ranked:  # an outage that is still too short to be a fault must not be hidden by other faults
+        ranked += [
+            (_Rank.DEGRADED, _component_cause(verdict))
+            for verdict in report.unhealthy
+            if _is_cut_off(verdict)
+        ]
     faults = tuple([cause for _, cause in sorted(ranked, key=lambda item: item[0])])
     causes = faults or tuple([_component_cause(verdict) for verdict in report.unhealthy])
     return Attention(
@@ -64,6 +70,11 @@ def assess_site(
         faulty_tags=totals[TagState.FAULT],
         neutral_tags={state.value: totals[state] for state in TagState if state.is_neutral and totals[state]},
     )
+
+
+def _is_cut_off(verdict: Verdict) -> bool:
+    is_starting = verdict.state is ComponentState.STARTING
+    return verdict.facts.kind is ComponentKind.UPLINK and is_starting and verdict.progress_ns is not None
 
 
 def _causes_of(verdict: Verdict, *, has_losses: bool) -> Iterator[_Ranked]:

@@ -41,6 +41,14 @@ class RejectedMessagePage(msgspec.Struct, frozen=True, kw_only=True):
     after: int | None
 
 
+class ShownTopic(msgspec.Struct, frozen=True, kw_only=True):
+    """A topic as `RejectedTopicView` showed it to the operator."""
+
+    topic: str
+    messages: int
+    since: str
+
+
 class RejectedActionRequest(msgspec.Struct, frozen=True, kw_only=True):
     """An operator's request to resend or discard rejected messages, or to forget a host."""
 
@@ -52,6 +60,7 @@ class RejectedActionRequest(msgspec.Struct, frozen=True, kw_only=True):
     host: str = ""  # the host to forget
     by: str
     why: str = ""
+    shown: tuple[ShownTopic, ...] = ()  # if given, later messages are neither discarded nor moved
 
 
 class RejectedActionResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -45,6 +45,11 @@ def test_dialogs_name_the_later_version_and_offer_to_resend_it(console, open_pag
         assert page.is_enabled("dialog[open] button.main")
         page.check("[name=with_later_versions]")
         page.wait_for_selector("text=Documents that will be sent: 2.")
+    unwarned = {"do": "retry", "ids": [first], "warned_of": []}  # as after a preview that preceded the update
+    assert (
+        "has a new warning"
+        in ApiClient(console, "otto")("PUT", "documents/queues/away", unwarned).json["detail"]
+    )
     assert listed(console)[0]["outcomes"]["away"]["state"] == "refused"
     assert (
         ApiClient(console, "otto")("PUT", "documents/queues/away", {"do": "hold", "preview": True}).code

@@ -351,6 +351,10 @@ def test_servers_documents_history_and_calculated_devices(open_page, erik, tmp_p
     page.click(f"{FORM} button.main")
     assert error_at(page, "mail-server.server") == "This is required."
     page.click(f"{FORM} button:text-is('Cancel')")
+    page.click("#question button:text-is('Keep editing')")
+    assert control(page, "name").input_value() == "shift"
+    page.click(f"{FORM} button:text-is('Cancel')")
+    page.click("#question button:text-is('Close')")
     for kind, values in forms.items():
         page.click(f"""[data-form='{{"kind": "{kind}"}}']""")
         page.wait_for_selector(f"{FORM} form")
@@ -553,4 +557,4 @@ def test_every_form_renders_on_a_phone_and_is_accessible(open_page, erik):
             assert is_narrow, (json.dumps(request), index)
         if request.get("kind") in {"device", "uplink", None}:
             assert page.evaluate(FIND, None) == []
-        page.click(f"{FORM} button:text-is('Cancel')")
+        page.locator(FORM).evaluate("(node) => node.closest('dialog').close()")

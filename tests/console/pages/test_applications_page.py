@@ -148,11 +148,21 @@ def test_open_form_does_not_restore_a_permission_or_move_the_date(
     save("may", "read,write recipes/*\nread orders/*")
     page.wait_for_selector("text=have changed since you opened them")
     page.click("dialog[open] >> text=Cancel")
+    page.click("#question button:text-is('Close')")
     with page.expect_navigation():
         save("calls_per_s", "5")
     assert stored() == before | {"may": ["read recipes/*"], "calls_per_s": 5}
+    storage.app("change", "contractor", "--storage", "2MB")
+    save("stored_bytes_max", "0")
+    page.wait_for_selector("text=must be more than 0")
+    assert stored()["stored_bytes_max"] == 2_000_000
+    page.fill("dialog[open] [name=stored_bytes_max]", "1")
     with page.expect_navigation():
-        save("calls_per_s", "5")  # nothing has changed
+        page.click("dialog[open] button.main")
+    storage.app("change", "contractor", "--storage", "3MB")
+    with page.expect_navigation():
+        save("stored_bytes_max", "1")  # as the outdated page shows it
+    assert stored()["stored_bytes_max"] == 1_000_000
 
 
 BROKEN_WORDS = r"""() => {

@@ -145,5 +145,5 @@ def test_only_a_connected_stick_is_imported_and_the_agent_learns_who_installs(op
         assert client("POST", "updates/3/install", {}).code == 204
     assert requests == [
         ("import", "user:erik", {"folder": "/media/stick"}),
-        ("install", "user:erik", {"rollout": "3"}),
+        ("install", "user:erik", {"rollout": "3", "unless_stopped": "yes"}),
     ]

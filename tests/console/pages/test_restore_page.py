@@ -61,3 +61,12 @@ def test_backup_of_another_machine_preselects_a_full_restore(
     page.click("#restore button")
     page.locator("#set-aside", has_text="The configuration").wait_for()
     assert page.is_checked("#confirm [value=full]")
+
+    newer = tmp_path / "newer.backup"
+    done = CliRunner().invoke(cli, ["backup", str(newer), "--config", str(config), "--state", str(state)])
+    assert done.exit_code == 0, done.output
+    Client(console, "anna").request("PUT", "restore/file?from=0", newer.read_bytes())
+    page.fill("#confirm [name=gateway]", "gw1")
+    page.click("#confirm button")
+    page.locator("#result", has_text="another backup has been uploaded").wait_for()
+    assert "berta" not in UserStore(console.gateway.state).read()

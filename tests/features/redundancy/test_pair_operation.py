@@ -42,13 +42,8 @@ def test_the_role_is_moved_and_forced_by_an_operator(tmp_path):
         members.start_all()
         until(lambda: "gateway 2 is active" in command("switch", "--to", "2").output, "the switch")
         until(lambda: command("sync").exit_code == 0, "the copy of the configuration")
-        for member in (1, 3):
-            members.gateways[member].kill()
         UserStore(gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
         console.start()
-        until(lambda: status()["can_force"] and status()["active"] is None, "the loss of the majority")
-        assert "inhibits may be missing" in command("force", input="n\n").output
-        assert command("status").exit_code == 1
         with running_chromium() as browser:
             page = browser.new_page(base_url=console.url)
             page.on("dialog", lambda dialog: dialog.accept())
@@ -57,6 +52,16 @@ def test_the_role_is_moved_and_forced_by_an_operator(tmp_path):
             page.fill("[name=password]", PASSWORD)
             page.click("button.main")
             page.wait_for_url("system/redundancy")  # the button works once the scripts have loaded
+            page.click("#switch[data-member='1']")
+            page.wait_for_selector("#result:has-text('Gateway 1 took the role at')")
+            members.gateways[1].kill()
+            page.wait_for_selector("#pair[data-active='2']")
+            page.wait_for_selector("#result", state="hidden")
+            members.gateways[3].kill()
+            until(lambda: status()["can_force"] and status()["active"] is None, "the loss of the majority")
+            assert "inhibits may be missing" in command("force", input="n\n").output
+            assert command("status").exit_code == 1
+            page.reload()
             page.click("#force")
             page.wait_for_selector("text=The active role is forced")
         assert status()["is_forced"]

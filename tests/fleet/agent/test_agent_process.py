@@ -96,7 +96,8 @@ def test_update_from_a_web_server_reaches_the_installer_and_inbox_is_cleaned(
     result = command(gateway, "local")
     assert result.exit_code == 1
     assert "warning: the agent is not running" in result.output
-    assert "warning: maps meters 1.4 has failed: no values reach the broker" in result.output
+    assert "warning: maps meters 1.4 has failed, and was rolled back to " in result.output
+    assert " UTC; the cause then: no values reach the broker" in result.output
     assert json.loads(command(gateway, "local", "--json").output)["is_running"] is False
     with pytest.raises(FleetError, match="the agent is not responding"):
         command(gateway, "ask-now")

@@ -239,8 +239,13 @@ def test_gateway_hosts_a_fleet_and_receives_its_own_mqtt_notification(
             listener.wait_for(lambda heard: heard.topic == "fleet/north/news", "the news")
             assert agent.consume_request().rollout == rollout.number
             agent.set_installer_phase(rollout, "failed", "no values")
-            warning = "fleet: maps meters 1.4 has failed: no values"
-            until(lambda: warning in gateway.status()["health"]["warnings"], "the warning", within_s=30)
+
+            def failures():
+                return [text for text in gateway.status()["health"]["warnings"] if "has failed" in text]
+
+            [warning] = until(failures, "the warning", within_s=30)
+            assert warning.startswith("fleet: maps meters 1.4 has failed, and was rolled back to ")
+            assert warning.endswith("the cause then: no values")
             asyncio.run(watch.poll())
             assert watch.condition.process == "running"
             assert warning not in watch.condition.findings  # the report already lists the failed update

@@ -130,6 +130,21 @@ def test_an_uplink_that_has_just_been_cut_is_reconnecting(tmp_path):
     assert "is starting" not in text
 
 
+def test_another_fault_does_not_hide_an_uplink_that_has_just_been_cut(tmp_path):
+    async def observe():
+        site = make_site(tmp_path)
+        async with site.running() as gateway:
+            await asyncio.sleep(11)
+            site.plant.registers[3].update({9: NOT_IMPLEMENTED})
+            unplug(site.subscriber.network)
+            await asyncio.sleep(15)
+            return gateway.status.status()
+
+    status = run(observe())
+    assert status.attention.verdict == "fault"
+    assert "Uplink broker is reconnecting." in asyncio.run(overview_headline(tmp_path, status))
+
+
 def test_a_link_that_has_never_worked_is_starting(tmp_path):
     async def observe():
         site = make_site(tmp_path)

@@ -72,7 +72,7 @@ class Access:
         return (
             *self._logins.routes(),
             *self._openid.routes(),
-            *UserRoutes(self._accounts, self._sessions, self._revoke_tokens).routes(),
+            *UserRoutes(self._accounts, self._sessions, self._tokens, self._revoke_tokens).routes(),
             *SessionRoutes(self._sessions, log=log, clock=clock, save=self._save_sessions).routes(),
             *TokenRoutes(self._tokens, log=log, clock=clock, worker=self._worker).routes(),
         )

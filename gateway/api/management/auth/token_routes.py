@@ -137,6 +137,8 @@ class TokenRoutes:
         name, tokens = request.variables["name"], self._tokens
         if name not in tokens.by_name:
             raise ApiError(404, f"there is no token {name:.100}")
+        made_ms = tokens.by_name[name].made_ns // 1_000_000
+        request.require_version(str(made_ms), f"the token {name} has been replaced meanwhile")
         await self._log.change(request.caller, "remove-token", name)
         await self._run_storage_call(lambda: tokens.remove(name))
         return Response(204, b"")

@@ -98,6 +98,14 @@ class Tokens:
             link = self.by_name.get(link.made_by)
         return names if link is None or link.owner is None else [*names, link.owner]
 
+    def by_creator(self) -> dict[str, list[tuple[str, str]]]:
+        """Return the name and role of each token, sorted, for each of its `creators`."""
+        created: dict[str, list[tuple[str, str]]] = {}
+        for name, token in sorted(self.by_name.items()):
+            for creator in self.creators(token):
+                created.setdefault(creator, []).append((name, token.role))
+        return created
+
     # Persistence: these methods block
 
     def load(self) -> None:

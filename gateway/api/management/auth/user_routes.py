@@ -10,11 +10,13 @@ import msgspec
 
 from gateway.api.management.auth.accounts import Accounts
 from gateway.api.management.auth.sessions import Sessions
+from gateway.api.management.auth.tokens import Tokens
 from gateway.api.request import ApiError, Caller, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.api.unknown_keys import UnknownKeys
 from gateway.api.users.store import Account, normalise_name
 from gateway.core.role import Role
+from gateway.core.shown_state import state_version
 
 RoleName = Literal["viewer", "operator", "engineer", "administrator"]
 
@@ -27,6 +29,8 @@ class UserView(msgspec.Struct, frozen=True, kw_only=True):
     has_password: bool
     reads_documents: bool  # permission to view document content, which no role includes
     sessions: int  # number of active sessions
+    # in the list: name and role of each token that the user has created, also through other tokens
+    tokens: tuple[tuple[str, str], ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class NewUser(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,12 +56,14 @@ class UserRoutes:
         self,
         accounts: Accounts,
         sessions: Sessions,
+        tokens: Tokens,
         revoke: Callable[[Caller, str, Role | None], Awaitable[None]],
     ) -> None:
         """`revoke(caller, user, role)` revokes the user's tokens above `role`, or all if it is None."""
         self._revoke: Final = revoke
         self._accounts: Final = accounts
         self._sessions: Final = sessions
+        self._tokens: Final = tokens
 
     def routes(self) -> tuple[Route, ...]:
         """Return the routes that list, add, change and remove users."""
@@ -102,7 +108,13 @@ class UserRoutes:
     async def _list(self, _request: Request) -> Response:
         counts = Counter(session.user for session in self._sessions.active())
         accounts = (await self._accounts.current()).values()
-        views = [_view(account, sessions=counts[account.name]) for account in accounts]
+        owned = self._tokens.by_creator()
+        views = [
+            msgspec.structs.replace(
+                _view(account, sessions=counts[account.name]), tokens=tuple(owned.get(account.name, ()))
+            )
+            for account in accounts
+        ]
         return json_response(sorted(views, key=lambda view: view.name.casefold()))
 
     async def _add(self, request: Request) -> Response:
@@ -117,6 +129,7 @@ class UserRoutes:
         name, change, store = request.variables["name"], request.json(UserChange), self._accounts.store
         if change == UserChange():
             raise ApiError(400, "the request contains no change", expected="role, password, reads_documents")
+        self._require_shown_tokens(request, name)
         if change.role is not None:
             role = Role.of(change.role)
             await self._accounts.change(
@@ -141,11 +154,16 @@ class UserRoutes:
 
     async def _remove(self, request: Request) -> Response:
         name, store = request.variables["name"], self._accounts.store
+        self._require_shown_tokens(request, name)
         await self._accounts.change(
             request.caller, "remove-user", name, lambda: store.remove(name, keeps_administrator=True)
         )
         await self._revoke(request.caller, normalise_name(name), None)
         return Response(204, b"")
+
+    def _require_shown_tokens(self, request: Request, name: str) -> None:
+        tokens = self._tokens.by_creator().get(normalise_name(name), ())
+        request.require_version(state_version(tokens), f"the tokens of {name} have changed meanwhile")
 
     async def _view(self, name: str, code: int) -> Response:
         return json_response(_view((await self._accounts.current())[normalise_name(name)], sessions=0), code)

@@ -48,6 +48,7 @@ from gateway.core.role import Role
 from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult
 
 CHECKS_MAX: Final = 3  # maximum queued checks; beyond that, the page retries
+_ANOTHER_CHANGE: Final = "another change is now pending confirmation"
 CLOSE: Final = (("Connection", "close"),)
 """Closes the connection after a response, because a configuration must be confirmed over a new connection."""
 _Handler: TypeAlias = Callable[[Request], Awaitable[Response]]
@@ -365,6 +366,7 @@ class ConfigurationResource:
     async def _confirm(self, request: Request) -> Response:
         body = request.json(Confirmation)
         pending = self._changes.require_open()
+        request.require_version(str(pending.applied_ms), _ANOTHER_CHANGE)
         if pending.runs_since_ns is None or request.connected_ns <= pending.runs_since_ns:
             raise ApiError(
                 409,
@@ -385,10 +387,11 @@ class ConfigurationResource:
     def _require_same(self, applied_ms: int) -> None:
         """Raise `ApiError` if another change started while the request was waiting for the disk."""
         if self._changes.require_open().applied_ms != applied_ms:
-            raise ApiError(409, "another change is now pending confirmation")
+            raise ApiError(409, _ANOTHER_CHANGE)
 
     async def _roll_back(self, request: Request) -> Response:
         pending = self._changes.require_open()
+        request.require_version(str(pending.applied_ms), _ANOTHER_CHANGE)
         files, secrets = await self._worker.run(self._changes.previous_files)
         await self._authorize(request.caller, "take-back-configuration", {**files, **secrets})
         await self._log.change(request.caller, "take-back-configuration")

@@ -128,6 +128,7 @@ class SecretsResource:
         if not value or len(value) > BYTES_MAX:
             raise ApiError(400, f"expected a secret of 1 to {BYTES_MAX} characters", field="value")
         await self._worker.run(lambda: self._reject_machine_secret(name))
+        await self._require_shown(request, name)
         await self._change(request.caller, name, value.encode())
         return Response(204, b"")
 
@@ -135,8 +136,17 @@ class SecretsResource:
         name = request.variables["name"]
         if not is_credential_name(name) or not (self._console_secrets_dir / name).is_file():
             raise ApiError(404, f"no secret {name:.100} was set in the console")
+        await self._require_shown(request, name)
         await self._change(request.caller, name, None)
         return Response(204, b"")
+
+    async def _require_shown(self, request: Request, name: str) -> None:
+        """Check If-Match, which has the secret's `changed_ms`, or 0 if it must be new."""
+        if request.if_match:
+            views = await self._worker.run(lambda: self._views(self._console_secrets_dir, "console"))
+            changed_ms = next((view.changed_ms for view in views if view.name == name), 0)
+            changed = "already exists, or has been replaced" if changed_ms else "has been deleted"
+            request.require_version(str(changed_ms), f"the secret {name} {changed}")
 
     def _reject_machine_secret(self, name: str) -> None:
         if os.access(credential_path(name, self._config_dir, self._environ), os.F_OK):

@@ -65,6 +65,7 @@ restoreForm?.addEventListener("submit", (event) => {
     try {
       await upload(restoreForm.elements.file.files[0]);
       const { backup } = await waitForJob(await api("POST", "restore/look", { passphrase: restoreForm.elements.passphrase.value }));
+      confirmForm.dataset.version = backup.created_ms;
       const created = timeText(backup.created_ms);
       document.getElementById("contents").textContent = `Backup of ${backup.gateway || "a gateway"}, created ${created} by version ${backup.version}: `
         + `${backup.files} files, ${(backup.size / 1e6).toFixed(1)} MB, integrity verified.`
@@ -94,7 +95,7 @@ confirmForm?.addEventListener("submit", (event) => {
     const job = await api("POST", "restore", {
       gateway: confirmForm.elements.gateway.value.trim(), passphrase: restoreForm.elements.passphrase.value,
       configuration_only: confirmForm.elements.scope.value !== "full",
-    });
+    }, { version: confirmForm.dataset.version });
     confirmForm.hidden = true;
     const { lines } = await waitForJob(job);
     showResult(`Restored: ${lines.at(-1)}.`);

@@ -1,7 +1,7 @@
 // The form dialog that all dashboard dialogs share, and the dialog for wall displays.
 
 import { api, base } from "./console.js";
-import { button, openDialog } from "./dialogs.js";
+import { button, confirmClosing, openDialog } from "./dialogs.js";
 import { element } from "./elements.js";
 
 export const NAME_MAX = 60;
@@ -40,8 +40,11 @@ export function openFormDialog({ id, title, content, label, submit }) {
     }
     confirm.disabled = false;
   };
-  const form = element("form", { onsubmit }, content, failure, element("div", { className: "dialog-actions" }, button("Cancel", () => dialog.close()), confirm));
+  let isEdited = false;
+  const oninput = () => { isEdited = true; };
+  const form = element("form", { onsubmit, oninput }, content, failure, element("div", { className: "dialog-actions" }, button("Cancel", () => cancel()), confirm));
   const dialog = openDialog(id, title, form);
+  const cancel = confirmClosing(dialog, () => isEdited && form.isConnected);
   return dialog;
 }
 

@@ -14,7 +14,7 @@ from gateway.features.documents.api import DocumentRequest, DocumentsDone
 from gateway.features.documents.delivery.commit_wait import wait_readable
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.missed.transfer import save_ledger
-from gateway.features.documents.operations import DocumentOperationError, DocumentOperations
+from gateway.features.documents.operations import DocumentOperationError, DocumentOperations, OnDiscarded
 from gateway.features.documents.records import id_text
 from gateway.features.documents.resending.gate import BATCH_MAX
 from gateway.features.documents.resending.reading import RecordFinder
@@ -92,8 +92,10 @@ class MissedDocuments:
                 return ids[:count]
         return ids
 
-    async def dismiss(self, request: DocumentRequest) -> DocumentsDone:
-        """Remove the selected misses from the list, or all of them."""
+    async def dismiss(
+        self, request: DocumentRequest, *, on_discarded: OnDiscarded = lambda _ids: None
+    ) -> DocumentsDone:
+        """Remove the selected misses from the list, or all up to `request.as_of`."""
         name, ids = request.destination, request.query.ids
         async with self._lock:
             self._operations.require_queue(name)
@@ -105,7 +107,12 @@ class MissedDocuments:
             if request.action == "dismiss-expired":
                 count = store.missed.expired.pop(name, 0)
             else:
-                count = store.missed.remove(name, ids) if ids else store.missed.clear(name)
+                last = request.as_of
+                selected = ids or [id_ for id_ in store.missed.ids(name) if last is None or id_ <= last]
+                count = store.missed.remove(name, selected) + (
+                    0 if ids else store.missed.dismiss_expired(name, last)
+                )
+                on_discarded(selected)
             try:
                 await save_ledger(store)
             except StorageError as error:

@@ -1,6 +1,6 @@
 // Shows what a retry or replay would do. Its dialog cannot be confirmed until the preview has ended.
 
-import "./forms.js"; // its listener fills the dialog first
+import "./forms.js";
 import { api } from "./console.js";
 import { element } from "./elements.js";
 
@@ -12,7 +12,9 @@ function describe({ documents, decisions }) {
   const notices = exceptions.slice(0, EXCEPTIONS_MAX).map(({ id, is_sent: isSent, reason }) => element("p",
     { className: isSent ? "notice bad" : "notice uncertain" }, isSent ? `Warning: ${reason}. If you send it anyway, the audit log records that.` : `${id} is held back: ${reason}.`));
   if (exceptions.length > EXCEPTIONS_MAX) notices.push(element("p", { className: "hint" }, `And ${exceptions.length - EXCEPTIONS_MAX} more.`));
-  return [element("p", {}, `Documents that will be sent: ${documents}.`), ...notices];
+  const warned = element("input", { type: "hidden", name: "warned_of", value: JSON.stringify(exceptions.filter(({ is_sent: isSent }) => isSent).map(({ id }) => id)) });
+  warned.dataset.type = "json";
+  return [element("p", {}, `Documents that will be sent: ${documents}.`), ...notices, warned];
 }
 
 function laterVersionsOption(output) {
@@ -35,7 +37,7 @@ async function preview(output) {
   if (!confirm.disabled) return;
   output.append(element("p", { className: "hint" }, "Checking routes and later versions…"));
   const option = form.elements.with_later_versions;
-  const request = { do: action, ids: JSON.parse(form.elements.ids?.value ?? "[]"), with_later_versions: option?.checked, preview: true };
+  const request = { do: action, ids: JSON.parse(form.elements.ids?.value ?? "[]"), as_of: form.elements.as_of?.value, with_later_versions: option?.checked, preview: true };
   const result = await api("PUT", `documents/queues/${encodeURIComponent(form.dataset.id)}`, request).catch((error) => ({ error }));
   if (number !== latestRequest) return;
   output.replaceChildren(...(result.error ? [element("p", { className: "notice bad" }, `The check failed: ${result.error.message}`)] : describe(result)));
@@ -43,9 +45,8 @@ async function preview(output) {
   confirm.disabled = false;
 }
 
-document.addEventListener("click", ({ target }) => {
-  const output = document.getElementById(target.closest("button")?.dataset.opens)?.querySelector(".resend-preview");
-  if (!output) return;
-  output.closest("form").querySelector("[name=with_later_versions]")?.closest("label").remove();
-  preview(output);
-});
+for (const output of document.querySelectorAll(".resend-preview")) {
+  const form = output.closest("form");
+  form.addEventListener("reset", () => form.elements.with_later_versions?.closest("label").remove());
+  form.addEventListener("filled", () => preview(output));
+}

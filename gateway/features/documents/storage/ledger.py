@@ -128,6 +128,18 @@ class MissedLedger:
         self._is_changed |= bool(count)
         return count
 
+    def dismiss_expired(self, name: str, last: Position | None) -> int:
+        """Forget the expired misses, unless some may be newer than `last`. Return how many."""
+        if (
+            last is not None
+            and self._journal.segments(LANE)[0].after > last
+            and self._journal.end(LANE) > last
+        ):
+            return 0
+        count = self.expired.pop(name, 0)
+        self._is_changed |= bool(count)
+        return count
+
     def add_expired(self, name: str, count: int) -> None:
         """Count missed documents that can no longer be sent."""
         if count:
