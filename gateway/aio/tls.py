@@ -68,6 +68,13 @@ def verifying_context(*, file: Path | str | None = None, pem: bytes = b"") -> ss
     return context
 
 
+def unverified_context() -> ssl.SSLContext:
+    """Return a client context that accepts any server. It protects only against passive eavesdropping."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 def client_context(files: TlsFiles) -> ssl.SSLContext:
     """Return a client context (TLS 1.2 or later) that verifies the server and presents the certificate, if
     any.

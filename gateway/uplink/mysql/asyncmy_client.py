@@ -13,6 +13,7 @@ from asyncmy.constants import CLIENT
 from asyncmy.cursors import Cursor
 from asyncmy.errors import MySQLError
 
+from gateway.aio.tls import unverified_context
 from gateway.aio.transport.dns_lookup import Lookup
 from gateway.aio.transport.error_text import explain
 from gateway.core.errors import LinkError
@@ -29,6 +30,19 @@ _INVALID_RESPONSE: Final = "the response is not valid in the protocol of MariaDB
 class _QuietCursor(Cursor):
     async def _show_warnings(self, conn: Connection) -> None:
         """Do nothing. asyncmy would request and log each warning, which can quote a value."""
+
+
+class _TlsIfOffered(Connection):
+    """Uses TLS only if the server's greeting offers it.
+
+    asyncmy would request it anyway, and a server blocks a host after 100 failed handshakes in a row.
+    """
+
+    async def _request_authentication(self) -> None:
+        if not self.server_capabilities & CLIENT.SSL:
+            self._ssl_context = None
+            self._client_flag &= ~CLIENT.SSL
+        await super()._request_authentication()
 
 
 class AsyncmyDatabase:
@@ -63,15 +77,15 @@ async def connect(
     """Connect and log in. No option file replaces these settings. Raises `LinkError` or `ServerError`."""
     [address] = url.addresses
 
-    async def log_in(host: str) -> Database:
-        connection = Connection(  # type: ignore[no-untyped-call]  # its stub has no annotations
+    async def log_in(host: str, context: ssl.SSLContext | None = None) -> Database:
+        connection = (_TlsIfOffered if tls is None else Connection)(  # type: ignore[no-untyped-call]  # its stub has no annotations
             host=host,
             port=address.port,
             user=url.user,
             password=password.encode(),  # asyncmy would encode a text as Latin-1
             database=url.database,
             charset="utf8mb4",
-            ssl=tls,
+            ssl=context,
             autocommit=True,
             connect_timeout=2 * timeout_s,  # the caller's limit applies
             program_name=APPLICATION,
@@ -93,13 +107,19 @@ async def connect(
             raise MysqlError(PLUGIN_UNSUPPORTED, "HY000", reason) from error
         return AsyncmyDatabase(connection)
 
+    async def try_tls_first(host: str) -> Database:
+        try:
+            return await log_in(host, unverified_context())
+        except ssl.SSLError:  # such as from an old server that lacks TLS 1.2
+            return await log_in(host)
+
     with _translated_errors():
         if tls is None:
-            return await lookup.try_addresses(log_in)
+            return await lookup.try_addresses(try_tls_first if url.is_tls is None else log_in)
         # With TLS, asyncmy needs the name and resolves it again, in a thread that would delay stopping.
         # Resolving it here first keeps an unresponsive DNS server out of that thread.
         await lookup.addresses()
-        return await log_in(address.host)
+        return await log_in(address.host, tls)
 
 
 def _abort(connection: Connection) -> None:

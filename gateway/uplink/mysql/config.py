@@ -66,6 +66,6 @@ class MysqlUplink(SqlUplink):
 
     kind: Literal["mysql"] = Field(description="A MariaDB or MySQL database.")
     url: Annotated[MysqlUrl, SecretInUrl()] = Field(
-        description="mysql://USER@HOST[:3306]/DATABASE, without a password. Append "
-        "?ssl-mode=VERIFY_IDENTITY for TLS."
+        description="mysql://USER@HOST[:3306]/DATABASE, without a password. TLS is used if the "
+        "server offers it. Append ?ssl-mode=VERIFY_IDENTITY to require it and verify the server."
     )

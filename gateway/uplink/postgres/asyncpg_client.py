@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import asyncpg
 
+from gateway.aio.tls import unverified_context
 from gateway.aio.transport.dns_lookup import Lookup
 from gateway.aio.transport.error_text import explain
 from gateway.config.values import HostPort
@@ -83,13 +84,12 @@ class Connector:
 
     async def _log_in(self, address: HostPort, password: str, tls: ssl.SSLContext | None) -> Database:
         url, lookup = self._url, self._lookups[address]
-        if tls is None and url.prefers_tls:
-            unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        if tls is None and url.is_tls is None:
             try:
-                return await _connect(url, address, lookup, password=password, tls=unverified)
+                return await _connect(url, address, lookup, password=password, tls=unverified_context())
             except LinkError as error:
-                if type(error.__cause__) is not ConnectionError:  # asyncpg's error for a server without TLS
+                lacks_tls = type(error.__cause__) is ConnectionError  # as asyncpg reports it
+                if not (lacks_tls or isinstance(error.__cause__, ssl.SSLError)):
                     raise
             except PostgresError as error:
                 if error.sqlstate != _NOT_AUTHORIZED:

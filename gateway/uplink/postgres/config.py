@@ -28,8 +28,8 @@ class PostgresUplink(SqlUplink):
 
     kind: Literal["postgres"] = Field(description="A PostgreSQL database, directly or through PgBouncer.")
     url: Annotated[PostgresUrl, SecretInUrl()] = Field(
-        description="postgresql://USER@HOST[:5432]/DATABASE, without a password. Append "
-        "?sslmode=verify-full for TLS."
+        description="postgresql://USER@HOST[:5432]/DATABASE, without a password. TLS is used if the "
+        "server offers it. Append ?sslmode=verify-full to require it and verify the server."
     )
     schema_name: str = Field(
         "gateway", alias="schema", description="The schema in which the uplink creates its tables and views."

@@ -41,9 +41,6 @@ class PostgresUrl(DatabaseUrl, frozen=True):
 
     requests_channel_binding: bool = False
 
-    def __str__(self) -> str:
-        return super().__str__() + ("?sslmode=prefer" if self.prefers_tls and self.is_tls is None else "")
-
     @classmethod
     def name_problem(cls, name: str) -> tuple[str, str] | None:
         if name.isprintable() and (size_bytes := len(name.encode())) > NAME_BYTES_MAX:
@@ -55,6 +52,4 @@ class PostgresUrl(DatabaseUrl, frozen=True):
         if is_binding and mode == "disable":
             raise fault("channel_binding=require with sslmode=disable", "sslmode=verify-full")
         is_tls = True if is_binding or mode in _VERIFYING_MODES else False if mode == "disable" else None
-        return msgspec.structs.replace(
-            self, is_tls=is_tls, prefers_tls=mode == "prefer", requests_channel_binding=is_binding
-        )
+        return msgspec.structs.replace(self, is_tls=is_tls, requests_channel_binding=is_binding)

@@ -58,7 +58,7 @@ class SqlUplink(BatchingModel):
     def listeners_problems(self, is_local: Callable[[str], bool]) -> Iterable[Problem]:
         hosts = [address.host for address in self.url.addresses]
         if self.password_file is not None and not self.is_tls and not all(map(is_local, hosts)):
-            tls = "verified TLS" if self.url.prefers_tls else "TLS"
+            tls = "TLS" if self.url.is_tls is False else "verified TLS"
             found = f"a password login without {tls} at {self.url.address}"
             yield Problem(("url",), found, f"?{self.url.tls_query}, or a server on this machine")
 

@@ -34,8 +34,7 @@ class DatabaseUrl(msgspec.Struct, frozen=True):
     user: str
     addresses: tuple[HostPort, ...]
     database: str
-    is_tls: bool | None = None  # whether TLS is required and verified; None if the URL leaves that open
-    prefers_tls: bool = False  # use TLS without verification if the server offers it
+    is_tls: bool | None = None  # whether TLS is required and verified; None to try it, unverified
 
     @property
     def address(self) -> str:

@@ -463,6 +463,13 @@ def test_the_sql_of_the_manual_runs(server, make_driver, tmp_path):
         server.admin.query(f"USE plant; {example}")
 
 
+def test_trying_tls_leaves_no_failed_handshake_at_a_server_without_it(database, make_driver):
+    aborted = "SHOW GLOBAL STATUS LIKE 'Aborted_connects'"
+    before = database.query(aborted)
+    make_driver().open()
+    assert database.query(aborted) == before
+
+
 def test_tls_verifies_the_server_and_presents_the_certificate(server, database, make_driver, tmp_path):
     authority = Authority(tmp_path, "authority")
     trusting = {"ca": str(authority.file)}
@@ -472,6 +479,9 @@ def test_tls_verifies_the_server_and_presents_the_certificate(server, database, 
     server.crash()
     server.start(f"--ssl-ca={authority.file}", f"--ssl-cert={cert}", f"--ssl-key={key_file}")
     database.query(f"ALTER USER {database.user} REQUIRE SSL")
+    make_driver().open().write(batch_of(PRESS, 1.0, 2))  # the default tries TLS first
+    with pytest.raises(NotReadyError, match="Access denied"):
+        make_driver(url=f"{database.url()}?ssl-mode=DISABLED").open()
     make_driver(**trusting).open().write(batch_of(PRESS, 1.0, 2))
     for keys in (
         {"url": f"{database.url()}?ssl-mode=REQUIRED"},

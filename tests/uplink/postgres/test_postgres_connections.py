@@ -12,7 +12,9 @@ from tests.uplink.postgres.sites import batch_of, layout_of
 
 pytestmark = pytest.mark.interop
 
-ENCRYPTED = "SELECT count(*) FROM pg_stat_ssl WHERE ssl"
+ENCRYPTION = (
+    "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'edge-gateway'"
+)
 
 
 @pytest.fixture(scope="module")
@@ -44,10 +46,14 @@ def test_the_writable_host_is_used(database, second, make_driver):
             each.execute(f"ALTER ROLE {each.user} RESET ALL")
 
 
-def test_prefer_encrypts_if_the_server_can(database, second, make_driver):
-    for each in (database, second):
-        make_driver(url=f"{each.url()}?sslmode=prefer").open()
-    assert (database.query(ENCRYPTED), second.query(ENCRYPTED)[0][0] > 0) == ([(0,)], True)
+@pytest.mark.parametrize(
+    ("query", "is_tried"), [("", True), ("?sslmode=prefer", True), ("?sslmode=disable", False)]
+)
+def test_tls_is_tried_first_unless_it_is_disabled(database, second, make_driver, query, is_tried):
+    for each, is_encrypted in ((database, False), (second, is_tried)):
+        started = each.query("SELECT clock_timestamp()::text")[0][0]
+        make_driver(url=each.url() + query).open()
+        assert each.query(f"{ENCRYPTION} AND backend_start > '{started}'") == [(is_encrypted,)]
 
 
 def test_channel_binding_requires_a_verified_certificate(second, make_driver):
@@ -61,7 +67,7 @@ def test_channel_binding_requires_a_verified_certificate(second, make_driver):
 
 def test_prefer_logs_in_without_tls_if_the_server_demands_that(second, make_driver):
     rules = Path(second.query("SHOW hba_file")[0][0])
-    original, url = rules.read_text(), f"{second.url()}?sslmode=prefer"
+    original, url = rules.read_text(), second.url()
 
     def is_tls_rejected():
         try:
