@@ -28,6 +28,12 @@ pytestmark = pytest.mark.interop
 BASE = {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": "127.0.0.1:0"}}
 
 
+def consumption_rows(gateway, *tags):
+    assert gateway.get("/v1/consumption").status == 404  # the HTTP service has no login
+    arguments = ["consumption", "--state", str(gateway.state), "--period", "year", "--json", *tags]
+    return json.loads(CliRunner().invoke(cli, arguments).stdout)["meters"]
+
+
 @pytest.fixture
 def device():
     """A client of a pymodbus server, with which the test sets the device's registers."""
@@ -90,7 +96,7 @@ def test_a_ct_ratio_makes_a_dtsu666_usable_and_its_change_counts_nothing(make_ga
         await_energy(4000)
         await_value(gateway, "meter/power", 2000)
         await_value(gateway, "meter/voltage-l1", 230)
-        (row,) = gateway.get("/v1/consumption?period=year&tag=meter/energy-import").json["meters"]
+        (row,) = consumption_rows(gateway, "meter/energy-import")
         assert row["current"]["consumption"] == 0
         apply(gateway, meter({"ct_ratio": 30}))
         until(lambda: gateway.points()["meter/power"]["quality"] == "bad/config-fault", "another ratio")
@@ -122,7 +128,7 @@ def test_an_offset_keeps_the_reading_of_a_used_meter_out_of_the_consumption(
     count(50_000, 50_000 + offset)
     count(50_001, 50_001 + offset)
     count(50_007, 50_007 + offset)
-    (row,) = gateway.get("/v1/consumption?period=year").json["meters"]
+    (row,) = consumption_rows(gateway)
     assert row["current"]["consumption"] + (row["previous"]["consumption"] or 0) == consumption
 
 

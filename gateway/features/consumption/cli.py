@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlencode
 
 import click
 
-from gateway.core.errors import GatewayError
+from gateway.terminal.control_options import state_option
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.text import table as aligned
 from gateway.terminal.text import write_out
-from gateway.terminal.url_option import gateway_options
 
 if TYPE_CHECKING:
     from gateway.features.consumption.model import DecimalMark, Row, Table
@@ -41,7 +39,7 @@ RESPONSE_TIMEOUT_S: Final = 120.0
 @click.option(
     "--decimal-comma", is_flag=True, help="With --csv: decimal commas, and semicolons between columns."
 )
-@gateway_options
+@state_option()
 @json_option
 def consumption(
     *,
@@ -56,27 +54,26 @@ def consumption(
     details: bool,
     as_csv: bool,
     decimal_comma: bool,
-    url: str,
+    state: Path | None,
 ) -> None:
     """Show the first and last reading and the consumption of each meter, or of those that match.
 
     Last month's figures for a spreadsheet: gateway consumption --date previous --csv
     """
+    import msgspec
+
     from gateway.features.consumption.csv_file import csv_parts
     from gateway.features.consumption.model import Table
-    from gateway.terminal.gateway_client import GatewayClient, GatewayStatusError
+    from gateway.terminal.control_client import call
 
     if (as_csv and is_json()) or (decimal_comma and not as_csv):
         raise click.UsageError("--csv excludes --json, and --decimal-comma requires --csv")
-    fields = {"date": date, "steps": int(steps), "details": int(details)}
-    optional = {"period": period, "from": first_day, "to": last_day, "tenants": int(tenants)}
-    given = {name: value for name, value in optional.items() if value}
-    query = urlencode({**fields, **given, "tag": tags, "total": total}, doseq=True)
-    with closing(GatewayClient(url, timeout_s=RESPONSE_TIMEOUT_S)) as client:
-        try:
-            table = client.get(f"/v1/consumption?{query}", Table)
-        except GatewayStatusError as error:
-            raise GatewayError(error.reason) from None
+    fields = {"date": date, "period": period, "from": first_day, "to": last_day, "tag": tags, "total": total}
+    flags = {"steps": steps, "details": details, "tenants": tenants}
+    query = {name: value for name, value in fields.items() if value}
+    query |= {name: "true" for name, is_set in flags.items() if is_set}
+    response = call("GET", "/v1/consumption", state, query, timeout_s=RESPONSE_TIMEOUT_S)
+    table = msgspec.json.decode(response, type=Table)
     if as_csv:
         decimal: DecimalMark = "comma" if decimal_comma else "point"
         write_out("".join(csv_parts(table, decimal, has_tenants=tenants)).removesuffix("\n"))

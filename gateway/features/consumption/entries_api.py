@@ -168,7 +168,7 @@ def entry_routes(ports: Ports) -> tuple[Route, ...]:
             role=Role.VIEWER,
             handle=resource.show,
             summary="List the entries of all meters: tenants, replacements and readings taken by hand.",
-            served=Listener.API | Listener.V1,
+            served=Listener.API | Listener.SOCKET,
             gives=EntryList,
         ),
         change(

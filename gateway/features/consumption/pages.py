@@ -24,6 +24,7 @@ from gateway.features.consumption.model import (
     Row,
     Table,
 )
+from gateway.features.consumption.periods import RANGE_DAYS_MAX
 
 _DEFAULTS: Final = msgspec.to_builtins(ConsumptionQuery())
 
@@ -66,6 +67,7 @@ async def _show_consumption(request: PageRequest) -> dict[str, Any]:
         "link": partial(_query_text, query),
         "csv_link": partial(_query_text, query, **as_shown, date=table.date),
         "last_day": (datetime.fromisoformat(table.span.to) - timedelta(seconds=1)).date().isoformat(),
+        "range_days_max": RANGE_DAYS_MAX,
         "largest": max(amounts, default=0) or 1,
         **await _headline(request, query, table),
     }

@@ -74,6 +74,9 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     )
     page.click(".usage-lengths a:text-is('Range')")
     page.fill("[name=from]", START.isoformat())
+    page.fill("[name=to]", (START - timedelta(days=1)).isoformat())
+    page.click("#range button")
+    page.wait_for_selector("#range-problem:text-is('The last day is before the first day.')")
     page.fill("[name=to]", (END - timedelta(days=1)).isoformat())
     page.click("#range button")
     page.wait_for_url("**from=*")
@@ -119,6 +122,8 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     ]
     assert command(console, *arguments, "--csv").stdout_bytes == content
     assert "Replaced on" in command(console, *arguments).stdout
+    for path in ("/metrics", "/v1/status", "/v1/points", "/v1/consumption", "/v1/consumption/entries"):
+        assert b"Tenant" not in console.gateway.get(path).body, path
 
     page.set_viewport_size({"width": 360, "height": 700})
     assert page.evaluate("document.documentElement.scrollWidth") <= 360

@@ -3,6 +3,7 @@
 import "./history-notice.js";
 
 const NAMES_MAX = 50; // a longer selection is written as exclusions if that is shorter, to keep the URL short
+const DAY_MS = 86_400_000;
 
 const table = document.getElementById("meters");
 const boxes = [...document.querySelectorAll("input[name=total]")];
@@ -81,7 +82,12 @@ if (decimal) {
   document.addEventListener("submit", (event) => {
     if (event.target.id !== "range") return;
     event.preventDefault();
-    location.assign(`?${event.target.dataset.query}&${new URLSearchParams(new FormData(event.target))}`);
+    const { elements: { from, to }, dataset } = event.target;
+    const days = (to.valueAsNumber - from.valueAsNumber) / DAY_MS + 1;
+    const error = days < 1 ? "The last day is before the first day." : days > dataset.daysMax ? `A range can have at most ${dataset.daysMax} days.` : "";
+    Object.assign(document.getElementById("range-problem"), { hidden: !error, textContent: error });
+    if (error) to.focus();
+    else location.assign(`?${dataset.query}&${new URLSearchParams(new FormData(event.target))}`);
   });
   if (location.hash === "#print") {
     history.replaceState(null, "", location.search);
