@@ -108,6 +108,7 @@ def test_the_address_leads_to_a_command_an_alarm_an_outage_and_a_new_device(demo
         page.wait_for_selector("#overview")
         send_command(page)
         acknowledge_alarm(page)
+        open_document(page)
         cut_and_restore_uplink(page, demo)
         assert not re.search(r" [1-9]\d* (wrong|missing)", demo.log.read_text())
         add_device(page)
@@ -128,6 +129,15 @@ def acknowledge_alarm(page):
     alarm = page.locator(".alarm", has_text="The battery of the UPS is not full")
     alarm.get_by_role("button", name="Acknowledge").click()
     alarm.filter(has_text="active, acknowledged").wait_for()
+
+
+def open_document(page):
+    def newest():
+        return page.request.get("api/v1/documents").json()["documents"]
+
+    page.goto(f"documents/{until(newest, 'a document', within_s=60)[0]['id']}")
+    page.click("#look")
+    page.wait_for_selector("#shown > *")
 
 
 def cut_and_restore_uplink(page, demo):

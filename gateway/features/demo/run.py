@@ -331,6 +331,16 @@ class _Demo:
 
 
 def create_guest_token(state: Path) -> str:
-    """Create a token that opens the console as an engineer, without a login."""
-    tokens = Tokens(SystemClock(), state)
-    return tokens.add("demo", Role.ENGINEER, by="gateway demo", ends_ns=None, opens_pages=True, is_guest=True)
+    """Create a token that opens the console as an engineer, without a login.
+
+    It may read documents, because those of a demo are invented.
+    """
+    return Tokens(SystemClock(), state).add(
+        "demo",
+        Role.ENGINEER,
+        by="gateway demo",
+        ends_ns=None,
+        opens_pages=True,
+        is_guest=True,
+        reads_documents=True,
+    )
