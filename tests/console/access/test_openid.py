@@ -31,7 +31,7 @@ def provider() -> Iterator[str]:
     import oidc_provider_mock
 
     with oidc_provider_mock.run_server_in_thread() as server:
-        yield f"http://localhost:{server.server_port}"
+        yield f"http://127.0.0.1:{server.server_port}"
 
 
 @contextmanager
@@ -114,6 +114,25 @@ def test_group_member_logs_in_with_role_of_group(console: Console, provider: str
     admit(provider, "olga", ["shift"])
     assert "Welcome, olga" in browser.log_in("olga")
     assert json.loads(browser.load(f"{browser.url}/api/v1/session")[1])["role"] == "operator"
+
+
+def test_a_browser_logs_in_from_the_page_and_returns_to_its_link(
+    chromium: Any, console: Console, provider: str
+) -> None:
+    """The provider is another site, so the browser's rules for cookies and redirects apply."""
+    admit(provider, "bea", ["shift"])
+    url = console.url.replace("127.0.0.1", "localhost")
+    with chromium.new_context() as context:
+        context.route(re.compile(r"^https://"), lambda route: route.abort())  # the provider's style sheet
+        page = context.new_page()
+        page.goto(f"{url}/tags/oven/sp")
+        page.click("a:has-text('Log in with the plant')")
+        page.wait_for_url(f"{provider}/**")
+        page.fill("input[name=sub]", "bea")
+        page.press("input[name=sub]", "Enter")
+        page.wait_for_url(f"{url}/tags/oven/sp")
+        session = page.request.get(f"{url}/api/v1/session").json()
+    assert (session["name"], session["role"]) == ("bea", "operator")
 
 
 @pytest.mark.parametrize(
