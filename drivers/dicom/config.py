@@ -12,7 +12,7 @@ from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicom.worklist.attributes import KNOWN
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.form_hints import FormHints
-from gateway.config.keys.networks import Network, read_network
+from gateway.config.keys.networks import AllowField, Network, read_network
 from gateway.config.keys.tls_keys import TlsKeys
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
@@ -75,7 +75,7 @@ class DicomSource(TlsKeys, SourceModel):
     """
 
     form_hints: ClassVar[FormHints] = FormHints(
-        title="DICOM", common=("listen", "title", "callers"), labels={"title": "AE title"}
+        title="DICOM", common=("listen", "title", "callers", "allow"), labels={"title": "AE title"}
     )
 
     needed: ClassVar[tuple[str, ...]] = ("ca", "cert", "key_file")
@@ -91,8 +91,13 @@ class DicomSource(TlsKeys, SourceModel):
     )
     callers: dict[Title, list[CallerOrigin]] = Field(
         default_factory=dict,
-        description="Allowed senders: AE titles with their networks, `{CT1: [10.0.3.7]}`, or with the DNS "
-        "names in their certificates, `{CT1: [ct1.clinic.example]}`. Default: all senders.",
+        description="Allowed senders: AE titles with their networks, `{CT1: [10.0.3.7]}`. With TLS, a DNS "
+        "name in the sender's certificate can replace a network. Default: any AE title.",
+    )
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Addresses or networks that may connect, or `any`. Required without `callers`, if other "
+        "machines can send without a certificate.",
     )
     # Limit (DICOM): Associations at a source.
     # Beyond: The association is rejected as transient.
@@ -145,6 +150,9 @@ class DicomSource(TlsKeys, SourceModel):
 
     def place(self) -> str | None:
         return f"dicom {self.listen}" if self.listen.port else None
+
+    def unauthenticated_address(self) -> HostPort | None:
+        return None if self.transport == "tls" or self.callers or self.allow else self.listen
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -34,7 +34,7 @@ from drivers.dicom.process import (
 from drivers.dicom.rights import Caller, Rights
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
 from drivers.dicom.wire.terms import DOES_NOT_MATCH_CLASS, OUT_OF_RESOURCES, SUCCESS
-from gateway.aio.server.listener import Medium, bound_socket, unmap_ipv4
+from gateway.aio.server.listener import Medium, RejectionReason, bound_socket, is_in_networks, unmap_ipv4
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import TlsFileError, server_context
 from gateway.aio.transport.error_text import explain
@@ -78,7 +78,9 @@ class DicomReceiver:
         self._starting: Final = asyncio.Lock()
         self._numbers: Final = count(1)
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
-        self._clients: Final = ClientLog(model.listen.host, model.listen.port, medium=model.transport)
+        self._clients: Final = ClientLog(
+            model.listen.host, model.listen.port, medium=model.transport, allow=model.allow
+        )
         self._rejected: Final[set[int]] = set()  # rejected callers that are still connected
         self._reports = 0  # pending commitment reports for modalities
         self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist responses, by caller
@@ -178,6 +180,10 @@ class DicomReceiver:
         model = self._model
         with contextlib.ExitStack() as closing:
             closing.callback(caller.close)
+            if model.allow and not is_in_networks(host, model.allow):
+                self._log_rejection(host, RejectionReason.NOT_ALLOWED.value)
+                self._clients.record_rejection(host, RejectionReason.NOT_ALLOWED.value)
+                return
             is_unencrypted = model.transport == "tcp"
             number = next(self._numbers)
             is_over_limit = not self._associations.admit(number, caller, host, time.monotonic_ns())

@@ -12,7 +12,7 @@ from drivers.dicom.config import missing_codecs
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.certificate_keys import certificate_files, pair_problems
-from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.networks import AllowField, is_local
 from gateway.config.keys.web_address import parse_url
 from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DocumentModels
@@ -61,7 +61,7 @@ class DicomWebSource(SourceModel):
 
     form_hints: ClassVar[FormHints] = FormHints(
         title="DICOMweb",
-        common=("listen", "clients", "cert", "key_file"),
+        common=("listen", "clients", "allow", "cert", "key_file"),
         labels={"public_url": "Public URL"},
     )
 
@@ -73,11 +73,13 @@ class DicomWebSource(SourceModel):
     path: BasePath = Field("/dicom-web", description="The path below which the service is offered.")
     clients: dict[ClientName, DicomWebClient] = Field(
         default_factory=dict,
-        description="The clients by name, with their tokens and rights. Default: anyone may store, and "
-        "nobody may search or retrieve.",
+        description="The clients by name, with their tokens and rights. Default: whoever may connect may "
+        "store, and nobody may search or retrieve.",
     )
-    allow: list[NetworkField] = Field(
-        default_factory=list, description="Addresses or networks that may connect. Default: any."
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Addresses or networks that may connect, or `any`. Required if other machines can store "
+        "without a token or a certificate.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM). It turns TLS on."
@@ -133,16 +135,14 @@ class DicomWebSource(SourceModel):
         if any("retrieve" in client.may for client in self.clients.values()):
             yield from _library_problems("clients")
 
+    def unauthenticated_address(self) -> HostPort | None:
+        return None if self.clients or self.allow or self.ca else self.listen
+
     def weaknesses(self) -> Iterator[Problem]:
-        """Yield a warning if tokens cross the network unencrypted, or if anyone may store."""
-        if is_local(self.listen.host):
-            return
-        if self.clients and self.cert is None:
+        """Yield a warning if tokens cross the network unencrypted."""
+        if self.clients and self.cert is None and not is_local(self.listen.host):
             found = f"DICOMweb over unencrypted HTTP on {self.listen}: tokens and images can be intercepted"
             yield Problem(("listen",), found, "cert and key_file, or 127.0.0.1 behind a TLS proxy")
-        if not (self.clients or self.allow or self.ca):
-            found = f"a DICOMweb server on {self.listen} that accepts images from anyone"
-            yield Problem(("listen",), found, "clients, allow or ca")
 
 
 class DicomWebDestination(WebClientKeys, DestinationModel):

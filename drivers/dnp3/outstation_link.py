@@ -14,8 +14,9 @@ from drivers.dnp3.exposed import Dnp3Exposed, Dnp3Exposure
 from drivers.dnp3.wire.event_buffer import CLASSES
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.terms import ADDRESS_MAX
-from drivers.dnp3.wiring import Networks, StationAddress, Wiring
+from drivers.dnp3.wiring import StationAddress, Wiring
 from gateway.config.form_hints import CLIENTS, SERIAL_CHOICES, TIMING, FormHints
+from gateway.config.keys.networks import AllowField
 from gateway.config.model import Model, Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.values import Duration, FileRef, HostPort
@@ -34,7 +35,7 @@ class KnownMaster(Model):
     """A master that may connect to the outstation."""
 
     remote: StationAddress = Field(description="The master's address on the link, 0 to 65519.")
-    allow: Networks = Field(
+    allow: AllowField = Field(
         default_factory=list,
         description="With listen: network addresses from which the master may connect. Default: any that the "
         "link allows.",
@@ -66,11 +67,11 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
 
     form_hints: ClassVar[FormHints] = FormHints(
         title="DNP3",
-        common=("transport", "listen", "port", "serial", "local", "masters"),
+        common=("transport", "listen", "allow", "port", "serial", "local", "masters"),
         labels={"local": "Outstation address", "port": "Serial port", "security": "Update keys"},
         examples={"listen": "0.0.0.0:20000"},
         shown_if={
-            "listen": ("transport", "tcp", "tls", "udp"),
+            **dict.fromkeys(("listen", "allow"), ("transport", "tcp", "tls", "udp")),
             **dict.fromkeys(("port", "serial"), ("transport", "serial")),
             **dict.fromkeys(("ca", "cert", "key_file", "server_name"), ("transport", "tls")),
             "rs485": ("transport", "serial"),
@@ -206,11 +207,10 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
         "transit stays valid until the next one.",
     )
 
-    guard: ClassVar[str] = "transport: tls, security: with keys, or allow: with the permitted addresses"
-
     def unauthenticated_address(self) -> HostPort | None:
         is_known = bool(self.allow) or all(master.allow for master in self.masters.values())
-        return None if self.transport == "tls" or self.security or is_known else self.listen
+        is_guarded = self.transport == "tls" or self.security or is_known
+        return self.listen if self.is_listening and not is_guarded else None
 
     def files(self) -> tuple[str, ...]:
         return (*super().files(), *(path for path in (self.security, self.authority) if path is not None))

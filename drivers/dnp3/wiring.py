@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, Final, Literal
 
-from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
+from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.dnp3.wire.terms import ADDRESS_MAX
 from gateway.config.keys import certificate_keys, lines
-from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.networks import AllowField
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.station_zone import ZoneField
 from gateway.config.model import Model, defaults
-from gateway.config.values import Duration, HostPort, host_port, peer_address, wrap_in_list
+from gateway.config.values import Duration, HostPort, host_port, peer_address
 from gateway.core.errors import Problem
 
 PORT: Final = 20000  # IANA dnp
@@ -40,11 +40,6 @@ def _address(value: object, info: ValidationInfo) -> HostPort | None:
 
 
 AddressField = Annotated[HostPort | None, PlainValidator(_address), WithJsonSchema({"type": "string"})]
-Networks = Annotated[
-    list[NetworkField],
-    BeforeValidator(wrap_in_list),
-    WithJsonSchema({"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]}),
-]
 
 
 class Wiring(Model):
@@ -66,9 +61,10 @@ class Wiring(Model):
         description="Address and port to listen on, if the remote station connects to the gateway; `0.0.0.0` "
         "for all interfaces. With udp and host: the gateway's local address.",
     )
-    allow: Networks = Field(
+    allow: AllowField = Field(
         default_factory=list,
-        description="With listen: addresses that may connect, `[10.0.0.5]`. Default: any.",
+        description="With listen: addresses or networks that may connect, or `any`. An outstation requires "
+        "it if other machines can write without a certificate or a key.",
     )
     port: Annotated[lines.SerialPort, lines.required_with(_SERIAL, lines.PORT_EXPECTED)] = None
     serial: Annotated[lines.Line | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(

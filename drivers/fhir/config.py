@@ -11,7 +11,7 @@ from drivers.fhir.rest.address import read_address
 from drivers.fhir.server.search_parameters import PARAMETERS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.form_hints import FormHints
-from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.networks import AllowField
 from gateway.config.keys.proxy import HttpProxy, proxy_problems
 from gateway.config.keys.web_address import WebAddress
 from gateway.config.kinds import DocumentModels
@@ -117,7 +117,7 @@ class FhirSource(SourceModel):
         description="Maximum total size of the served resources. Above it, the oldest are deleted; "
         "patients, allergies, insurance and appointments go last.",
     )
-    allow: list[NetworkField] = Field(
+    allow: AllowField = Field(
         default_factory=list, description="Networks from which clients may connect. Default: all."
     )
     connections: int = Field(64, ge=1, le=1024, description="Maximum number of concurrent connections.")

@@ -12,7 +12,7 @@ from drivers.hl7.wire.message import CHARACTER_SETS
 from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS
-from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.networks import AllowField, is_local
 from gateway.config.keys.tls_keys import TlsKeys
 from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DocumentModels
@@ -89,8 +89,10 @@ class Hl7Source(TlsKeys, SourceModel):
     token_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="With http: file with the bearer token that senders use, or credential:NAME."
     )
-    allow: list[NetworkField] = Field(
-        default_factory=list, description="Networks from which senders may connect. Default: all."
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Addresses or networks that may connect, or `any`. Required if other machines can send "
+        "without a certificate, a password or a token.",
     )
     connections: int = Field(64, ge=1, le=1024, description="Maximum number of concurrent connections.")
     connections_per_peer: int | None = Field(
@@ -176,6 +178,9 @@ class Hl7Source(TlsKeys, SourceModel):
         if ":" in (self.username or ""):  # RFC 7617, section 2
             yield Problem(("username",), "a user name with a colon", "none: Basic login cannot send it")
 
+    def unauthenticated_address(self) -> HostPort | None:
+        return None if self.allow or self.ca or self.username or self.token_file else self.listen
+
     def weaknesses(self) -> Iterator[Problem]:
         """Yield a warning if a secret crosses the network unencrypted."""
         is_exposed = self.listen is not None and not is_local(self.listen.host)
@@ -207,7 +212,7 @@ class Hl7Destination(TlsKeys, WebClientKeys, DestinationModel):
         description="Address and port on which the gateway waits for an MLLP receiver to connect, such as "
         f"`0.0.0.0:2576`. The default port is {PORT}.",
     )
-    allow: list[NetworkField] = Field(
+    allow: AllowField = Field(
         default_factory=list,
         description="Addresses or networks from which the receiver may connect. Required with `listen`, "
         "unless TLS is used.",

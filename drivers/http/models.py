@@ -11,7 +11,7 @@ from pydantic import AfterValidator, Field, WithJsonSchema
 
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.certificate_keys import certificate_files, pair_problems
-from gateway.config.keys.networks import NetworkField, is_local
+from gateway.config.keys.networks import AllowField, is_local
 from gateway.config.keys.web_address import PATH_SAFE
 from gateway.config.keys.web_client import SECRET_FILE_KEYS, Url, WebClientKeys
 from gateway.config.kinds import DriverModels
@@ -93,7 +93,7 @@ class HttpLink(WebClientKeys, Link):
         description="Maximum size of a body.",
     )
     max_rate: int = Field(RATE_MAX, ge=1, le=1_000_000, description="Maximum webhook requests per second.")
-    allow: list[NetworkField] = Field(
+    allow: AllowField = Field(
         default_factory=list, description="Addresses or networks that may send webhooks. Default: any."
     )
 

@@ -120,7 +120,7 @@ def make_server(
         connections_max=model.connections,
         peer_connections_max=model.connections_per_peer or 0,
         full=EvictionPolicy(model.full),
-        allow=tuple(network for networks in model.clients.values() for network in networks),
+        allow=tuple(model.allow or (network for networks in model.clients.values() for network in networks)),
     )
     server = Iec104Server(
         name=name,

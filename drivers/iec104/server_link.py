@@ -17,7 +17,7 @@ from drivers.iec104.link import PORT, PORT_TLS, ProtocolParameters
 from drivers.iec104.tag import Information, ObjectAddress
 from gateway.config.form_hints import CLIENTS, FormHints
 from gateway.config.keys.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
-from gateway.config.keys.networks import Network, NetworkField
+from gateway.config.keys.networks import AllowField, Network, NetworkField
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.parsing.table_dialect import Dialect
@@ -63,7 +63,7 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
 
     form_hints: ClassVar[FormHints] = FormHints(
         title="IEC 104",
-        common=("listen", "clients"),
+        common=("listen", "clients", "allow"),
         examples={"listen": "0.0.0.0:2404"},
         groups={
             "Events": ("cyclic", "background", "report", "buffer"),
@@ -87,7 +87,12 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
         max_length=CLIENTS_MAX,
         description="The control centres by name: `{main: [10.1.0.5, 10.1.0.6], backup: [10.2.0.0/24]}`. "
         "Each name is a redundancy group, which receives every event once over its started connection. "
-        "Default: one group, `all`, for one control centre at a time from any address.",
+        "Default: one group, `all`, for one control centre at a time.",
+    )
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Without `clients`: addresses or networks that may connect, or `any`. Required if other "
+        "machines can write without a certificate.",
     )
     connections: int = Field(
         16, ge=1, le=CONNECTIONS_MAX, description="Maximum number of simultaneous connections."
@@ -190,11 +195,12 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
     def peer(self) -> str:
         return str(self.listen)
 
-    guard: ClassVar[str] = "transport: tls, or clients: with the allowed addresses"
-
     def unauthenticated_address(self) -> HostPort | None:
-        is_known = bool(self.clients) and all(self.clients.values())
-        return None if self.transport == "tls" or is_known else self.listen
+        return None if self.transport == "tls" or self.clients or self.allow else self.listen
+
+    @property
+    def takes_files(self) -> bool:
+        return self.inbox is not None
 
     def files(self) -> tuple[str, ...]:
         return certificate_files(self)
@@ -207,6 +213,10 @@ class Iec104ServerLink(ProtocolParameters, EventServerLink):
         for key in CERTIFICATE_KEYS:
             if self.transport != "tls" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")
+        if self.allow and self.clients:
+            yield Problem(
+                ("allow",), "both allow and clients", "only one of them: each lists who may connect"
+            )
         for (first, first_networks), (second, second_networks) in combinations(self.clients.items(), 2):
             for index, network in enumerate(second_networks):
                 if any(

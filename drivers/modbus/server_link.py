@@ -26,7 +26,7 @@ from gateway.config.keys.lines import (
     canonical_port,
     inapplicable_keys,
 )
-from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.networks import AllowField
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.parsing.scalars import format_value
 from gateway.config.parsing.table_dialect import Cells, Dialect, OctetOrder
@@ -71,8 +71,10 @@ class ModbusServerLink(ServerLink):
         description="Address and port to listen on; `0.0.0.0:502` for all interfaces. Not with rtu "
         "and ascii.",
     )
-    allow: list[NetworkField] = Field(
-        default_factory=list, description="Addresses or networks that may connect. Default: any address."
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Addresses or networks that may connect, or `any`. Required if other machines can write "
+        "without a certificate.",
     )
     connections: int = Field(
         64, ge=1, le=CONNECTIONS_MAX, description="Maximum number of simultaneous connections."

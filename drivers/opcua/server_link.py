@@ -9,7 +9,7 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from drivers.opcua.methods.method_model import MethodModel
 from gateway.config.form_hints import SECURITY, FormHints
-from gateway.config.keys.networks import NetworkField
+from gateway.config.keys.networks import AllowField
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.values import Host, HostPort, Text, wrap_in_list
 from gateway.core.errors import Problem
@@ -99,8 +99,10 @@ class OpcUaServerLink(ServerLink):
         description="Device attributes whose values become folders between the site and the devices: "
         "`[area, line]`. NodeIds do not change. Default: no folders.",
     )
-    allow: list[NetworkField] = Field(
-        default_factory=list, description="Addresses or networks that may connect. Default: all."
+    allow: AllowField = Field(
+        default_factory=list,
+        description="Addresses or networks that may connect, or `any`. Required if other machines can write "
+        "without a certificate or a login.",
     )
     connections: int = Field(
         64, ge=1, le=CONNECTIONS_MAX, description="Maximum number of concurrent connections."
@@ -122,7 +124,6 @@ class OpcUaServerLink(ServerLink):
         return str(self.listen)
 
     records_events: ClassVar[bool] = True
-    guard: ClassVar[str] = "security: without none, anonymous: viewer, or allow: with the permitted clients"
 
     def unauthenticated_address(self) -> HostPort | None:
         is_open = "none" in self.security and self.anonymous == "operator" and not self.allow

@@ -18,7 +18,7 @@ from gateway.config.keys.proxy import HttpProxy
 from gateway.config.mapfiles.documents import DocumentMap
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
-from gateway.config.values import Size
+from gateway.config.values import HostPort, Size
 from gateway.core.documents.document_envelope import DECLARATIONS, SENDER_ADDRESS
 
 ANY_FILE: Final = "file"
@@ -78,6 +78,10 @@ class SourceModel(RouteEndpoint):
     def envelope(self) -> Mapping[str, str | None]:
         """Return the envelope paths that this source can fill, each with its value if that is fixed."""
         return {SENDER_ADDRESS: None}
+
+    def unauthenticated_address(self) -> HostPort | None:
+        """Return the listen address, unless a credential is demanded or the settings say who may connect."""
+        return None
 
     def completion(self) -> Callable[[bytes], bytes] | None:
         """Return the function with which this source completes a document before storing it, if any.

@@ -13,6 +13,7 @@ from gateway.pipeline.delivery.change_review import backlog_consequences
 from gateway.pipeline.delivery.served.changed_values import served_value_consequences
 from gateway.pipeline.delivery.served.consequences import served_consequences
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.plan.advice.open_listeners import listener_consequences
 from gateway.pipeline.plan.changes.bridge_changes import bridge_consequences
 from gateway.pipeline.plan.changes.calculation_changes import calculation_consequences
 from gateway.pipeline.plan.changes.client_id_changes import client_id_consequences
@@ -23,6 +24,7 @@ from gateway.pipeline.plan.changes.load_changes import load_consequences
 from gateway.pipeline.plan.changes.ratio_changes import ratio_consequences
 from gateway.pipeline.plan.changes.retained_changes import retained_consequences
 from gateway.pipeline.status.history_changes import history_consequences
+from gateway.pipeline.status.status import Status
 from gateway.runtime.core import Core
 
 Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
@@ -45,3 +47,4 @@ def owners(core: Core, ports: Ports, holds: Holds) -> Iterator[tuple[str, Owner]
     yield "stored values", stored_value_consequences
     yield "client ids", client_id_consequences
     yield "line loads", load_consequences
+    yield "open listeners", partial(listener_consequences, ports.host(Status).model.served_hosts)

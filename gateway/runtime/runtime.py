@@ -45,6 +45,7 @@ from gateway.pipeline.delivery import losses
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.plan.advice import open_listeners
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.changes.returning_writes import WHY_INHIBITED
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site, describe_change_on_disk
@@ -65,6 +66,7 @@ from gateway.runtime.core import Core
 from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter, DiscoveryPorts
 from gateway.runtime.discovery.discovered_tags import DiscoveredTagsWriter
 from gateway.runtime.failed_start import report_failed_start, stop_reason
+from gateway.runtime.open_listener_monitor import OpenListenerMonitor
 from gateway.runtime.probation_monitor import ProbationMonitor
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
@@ -361,6 +363,7 @@ class Gateway:
             crashes=self._crashes.problems,
             receivers=core.deliveries.accounts,
         )
+        self._open_listeners = OpenListenerMonitor(compiled.site, self.status.model.served_hosts)
         loader = ConfigLoader(
             self._config,
             state=self._state,
@@ -511,6 +514,8 @@ class Gateway:
             others[unsaved_files.NAME] = self._unsaved
         if self._planner.has_findings:
             others["change plan"] = self._planner
+        if self._open_listeners.has_findings:
+            others[open_listeners.SUBJECT] = self._open_listeners
         if self._tags_writer.failures:
             others["discovered tags"] = self._tags_writer
         if self._left_behind.elsewhere:
@@ -521,6 +526,7 @@ class Gateway:
         """Make a configuration the active one. New links and services are started separately."""
         self._active.site = compiled.site
         self._store.history_limits.reload(compiled.site)
+        self._open_listeners.reload(compiled.site)
         tags = ConfiguredTags(compiled.site, compiled.journal_layouts, compiled)
         backfills = compiled.windows is not None and compiled.windows.backfills_counters
         self._ports.host(HistoryService).use_tags(

@@ -167,6 +167,7 @@ def test_client_log_expires_entries_and_is_bounded() -> None:
         log.record_rejection(host, "no")
     assert log.entrance({}, RECENT_NS).clients == {SCADA: "10.0.0.1"}
     assert not log.entrance({}, RECENT_NS + 1).clients
+    assert log.entrance({}, RECENT_NS + 1).served == (SCADA,)
     assert len(log.entrance({}, 0).refused) == 256
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import check
+from gateway.pipeline.plan.advice.open_listeners import open_listeners
 from gateway.pipeline.plan.kinds import kinds
 from script.generators.configuration_keys import ROOT
 
@@ -189,7 +190,9 @@ def test_the_example_is_accepted(
     (tmp_path / "machine.dbc").write_text(DATABASE)
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
     (tmp_path / "gateway.yaml").write_text(text)
-    assert check(tmp_path, kinds()).errors == ()
+    report = check(tmp_path, kinds())
+    assert report.errors == ()
+    assert open_listeners(report.site) == ()
 
 
 @pytest.mark.parametrize(("page", "begins", "test"), ELSEWHERE)

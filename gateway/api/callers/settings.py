@@ -19,6 +19,7 @@ from gateway.api.management.access_settings import Key, file_references
 from gateway.config.credentials import FOLDER, credential_name
 from gateway.config.faults import Collector
 from gateway.config.files import read_files
+from gateway.config.keys.networks import ANY
 from gateway.config.kinds import Kinds
 from gateway.config.parsing.bounded_read import read_regular
 from gateway.config.parsing.sources import Sources
@@ -193,6 +194,8 @@ class CallerSettings:
 
     def _list(self, key: Key, value: Any, *, default: tuple[str, ...] = (ANYTHING,)) -> None:
         items = [str(item) for item in (value if isinstance(value, list) else [value]) if item is not None]
+        if key[-1] == "allow" and items == [ANY]:
+            items = [ANYTHING]
         self.settings[key] = Setting(value=value, terms=frozenset(items or default), is_list=True)
 
     def _rank(self, key: Key, value: Any, *, default: str = "") -> None:

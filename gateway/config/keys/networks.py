@@ -5,12 +5,13 @@ from __future__ import annotations
 import ipaddress
 from typing import Annotated, Final, TypeAlias
 
-from pydantic import PlainValidator, WithJsonSchema
+from pydantic import BeforeValidator, PlainValidator, WithJsonSchema
 
 from gateway.config.parsing.scalars import format_value
-from gateway.config.values import fault
+from gateway.config.values import fault, wrap_in_list
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+ANY: Final = "any"
 _EXPECTED: Final = "an address or a network such as 10.0.0.5 or 10.0.0.0/24"
 
 
@@ -26,6 +27,19 @@ def read_network(value: object) -> Network:
 
 
 NetworkField = Annotated[Network, PlainValidator(read_network), WithJsonSchema({"type": "string"})]
+
+
+def _expand_any(value: object) -> object:
+    items = wrap_in_list(value)
+    return ["0.0.0.0/0", "::/0"] if items == [ANY] else items
+
+
+AllowField = Annotated[
+    list[NetworkField],
+    BeforeValidator(_expand_any),
+    WithJsonSchema({"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]}),
+]
+"""The key `allow`. If it is empty, every address is admitted too, but nobody has decided so."""
 
 
 def is_local(host: str) -> bool:

@@ -43,9 +43,6 @@ class ServerLink(Link):
         "only the listed moves. Separate several codes with spaces. See served-addresses.md.",
     )
 
-    guard: ClassVar[str] = "transport: tls, or allow: with the permitted clients"
-    """The keys that restrict who can connect, for the warning about open servers."""
-
     records_events: ClassVar[bool] = False
     """Whether the server's clients can read past events.
 
@@ -53,8 +50,13 @@ class ServerLink(Link):
     """
 
     def unauthenticated_address(self) -> HostPort | None:
-        """Return the listen address if any client can connect without authentication, otherwise None."""
+        """Return the listen address, unless a credential is demanded or the settings say who may connect."""
         return None
+
+    @property
+    def takes_files(self) -> bool:
+        """Whether clients can upload files."""
+        return False
 
     def spans_of(self, exposure: Exposure, exposed: Exposed) -> tuple[Span, ...]:
         """Return the addresses that a point with the key `at` occupies, starting with that one.

@@ -51,6 +51,7 @@ class ClientLog:
             allow=self._allow,
             clients={**recent, **connected},
             refused=dict(self._refused),
+            served=tuple(sorted({*self._served, *connected})),
         )
 
 

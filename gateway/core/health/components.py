@@ -63,6 +63,7 @@ class ListenerAccess(msgspec.Struct, frozen=True, kw_only=True):
     allow: tuple[str, ...] = ()  # networks; empty admits every address
     clients: dict[str, str] = {}  # current and recent clients, each with the address that it connected to
     refused: dict[str, str] = {}  # hosts that have tried and were never served, each with the reason
+    served: tuple[str, ...] = ()  # the hosts that were served since the listener started
 
 
 class ListenerLoad(msgspec.Struct, frozen=True, kw_only=True):

@@ -67,6 +67,14 @@ class HealthModel:
         """Return the latest sample, which may be a few seconds old."""
         return self._last or self.report()
 
+    def served_hosts(self, component: str) -> tuple[str, ...]:
+        """Return the hosts that a listener had served at the latest sample. It takes no new sample."""
+        for verdict in () if self._last is None else self._last.verdicts:
+            load = verdict.facts.listener
+            if load is not None and load.entrance is not None and verdict.facts.id == component:
+                return load.entrance.served
+        return ()
+
     def report(self) -> HealthReport:
         """Sample all parts now."""
         now_ns = self.sampled_ns = self._clock.monotonic_ns()

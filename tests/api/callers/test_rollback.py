@@ -107,6 +107,7 @@ WITHDRAWALS = [
     (server(allow=[A, B]), server(allow=[A, C]), server(allow=[A]), "links.scada.allow"),
     (server(allow=[A]), server(allow=[B]), None, "links.scada.allow"),
     (server(), server(allow=[A]), None, "links.scada.allow"),
+    (server(allow="any"), server(allow=[A]), None, "links.scada.allow"),
     (server(allow=["10.0.0.0/24"]), server(allow=[A, "10.9.0.1"]), server(allow=[A]), "links.scada.allow"),
     (server("opcua", anonymous="operator"), server("opcua"), None, "links.scada.anonymous"),
     (
@@ -147,6 +148,8 @@ def test_withdrawn_caller_stays_withdrawn(
         (callers("mes"), {"http": {"commands": {"renamed": {"token_file": "credential:mes"}}}}),
         (server(allow=[A]), server(allow=["10.0.0.0/24"])),
         (server(allow=[A]), server()),
+        (server(allow=[A]), server(allow="any")),
+        (server(), server(allow="any")),
         (server("iec104", clients={"a": [A]}), server("iec104")),
         (server("iec104", clients={"a": [A]}), server("iec104", clients={"b": [A]})),
         (groups(ot="viewer"), groups(ot="administrator")),

@@ -375,6 +375,18 @@ def test_servers_documents_history_and_calculated_devices(open_page, erik, tmp_p
     page.wait_for_selector("#device-tags td:has-text('oven/sp * 2')")
 
 
+def test_a_source_on_the_network_must_say_who_may_connect(open_page, erik):
+    page = open_page("erik", "connections")
+    open_form(page, kind="destination")
+    save(page, {"name": "archive", "driver": "hl7", "host": "127.0.0.1:1"})
+    open_form(page, kind="source")
+    fill(page, {"name": "lab", "driver": "hl7", "listen": "0.0.0.0:2575"})
+    page.click(f"{FORM} button.main")
+    assert "accepts documents from any client. Enter the addresses" in error_at(page, "allow")
+    save(page, {"allow": "any"})
+    assert drafted(erik, "documents", "sources", "lab", "allow") == "any"
+
+
 def test_tags_are_paged_added_edited_in_bulk_and_applied(open_page, erik):
     page = open_page("erik", "devices/big")
     assert page.locator("#device-tags tbody tr").count() == 100

@@ -172,11 +172,10 @@ def test_connection_is_closed_at_once_if_the_client_asks(serve, monkeypatch) -> 
     serve(scenario)
 
 
-def test_unprotected_server_on_a_network_gets_a_warning(tmp_path) -> None:
+def test_tokens_without_tls_on_a_network_get_a_warning(tmp_path) -> None:
     def warnings(**keys) -> str:
         return " ".join(problem.found for problem in DicomWebSource(driver="dicomweb", **keys).weaknesses())
 
     clients = {"a": {"token_file": str(tmp_path / "token"), "may": ["store"]}}
-    assert "accepts images from anyone" in warnings(listen="0.0.0.0:8042")
     assert "unencrypted HTTP" in warnings(listen="0.0.0.0:8042", clients=clients)
-    assert warnings(listen="127.0.0.1:8042") == warnings(listen="0.0.0.0:8042", allow=["10.0.0.0/8"]) == ""
+    assert warnings(listen="127.0.0.1:8042", clients=clients) == ""

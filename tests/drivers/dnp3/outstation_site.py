@@ -28,7 +28,7 @@ from tests.support.running import server_of
 from tests.support.virtual_time import now_ns
 
 OUTSTATION: Final = 10
-LINK: Final = "driver: dnp3, role: outstation, listen: 10.0.0.1"
+LINK: Final = "driver: dnp3, role: outstation, listen: 127.0.0.1"
 EXPOSED: Final = """\
 expose:
   - link: scada

@@ -84,7 +84,7 @@ class ControlledSite(VirtualSite):
             yield gateway
 
 
-SERVER: Final = "driver: iec104, role: server, listen: 10.0.0.1"
+SERVER: Final = "driver: iec104, role: server, listen: 127.0.0.1"
 
 
 class Master:

@@ -105,7 +105,9 @@ def break_it(folder: Path, seed: int) -> None:
         master: Master | None = None
         breaking = Breaking(site, seed)
         path = site.config / "gateway.yaml"
-        path.write_text(path.read_text().replace("listen: 10.0.0.1}", f"listen: 10.0.0.1{breaking.server}}}"))
+        path.write_text(
+            path.read_text().replace("listen: 127.0.0.1}", f"listen: 127.0.0.1{breaking.server}}}")
+        )
         master = breaking.master
         for _ in range(2):  # unconfirmed events survive the restart in the journal
             async with site.serving():
@@ -143,7 +145,7 @@ def test_a_reload_that_changes_the_server_loses_nothing(tmp_path: Path) -> None:
                 await master.rest(3)
                 text = path.read_text()
                 path.write_text(
-                    re.sub(r"listen: 10.0.0.1[^}]*}", f"listen: 10.0.0.1, cyclic: {period}s}}", text)
+                    re.sub(r"listen: 127.0.0.1[^}]*}", f"listen: 127.0.0.1, cyclic: {period}s}}", text)
                 )
                 before = site.server
                 await gateway._reloader._reload_config()

@@ -62,7 +62,7 @@ gateway: {{name: gw}}
 documents:
   sources:
     files: {{driver: folder, path: {folder}/in}}
-    his: {{driver: hl7, listen: "0.0.0.0:2575"{keys}}}
+    his: {{driver: hl7, listen: "0.0.0.0:2575", allow: any{keys}}}
     ct: {{driver: dicom, listen: "127.0.0.1:11112", title: GATEWAY}}
   destinations:
     out: {{driver: folder, path: {folder}/out}}

@@ -47,8 +47,7 @@ def test_unprotected_endpoints_are_reported_with_their_location(tmp_path: Path, 
     by_line = {line.split(":")[1]: line for line in lines}
     assert sorted(by_line, key=int) == ["4", "6", "8", "9", "13", "19"]
     assert f"the HTTP service on {host}:8080, where anyone can read" in by_line["4"]
-    assert "that accepts writes from any client, expected transport: tls, or allow:" in by_line["6"]
-    assert "expected transport: tls, or clients:" in by_line["9"]
+    assert "that accepts writes from any client, expected allow:" in by_line["6"]
     assert "a password that is sent unencrypted to mqtt://broker.example:1883" in by_line["13"]
     assert "without TLS: anyone can act as a member" in by_line["19"]
 

@@ -29,6 +29,7 @@ from gateway.config.editing.operations import EditResult, Operation, StaleVersio
 from gateway.config.editing.workspace import Workspace
 from gateway.core.clock import Clock
 from gateway.core.formatting import first_few
+from gateway.pipeline.plan.advice.open_listeners import OpenListener, ServedHosts
 from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult, Effect
 
 T = TypeVar("T")
@@ -88,6 +89,7 @@ class DraftEditor:
         access: AccessChanges,
         try_out: TryOut,
         validate: TryOut,
+        served: ServedHosts,
         worker: Worker,
         clock: Clock,
         log: AccessLog,
@@ -98,6 +100,7 @@ class DraftEditor:
         self._access: Final = access
         self._try_out: Final = try_out
         self._validate: Final = validate
+        self._served: Final = served
         self._worker: Final = worker
         self._clock: Final = clock
         self._log: Final = log
@@ -158,6 +161,7 @@ class DraftEditor:
             if (errors or dry_run.unscaled) and proposal.edit.paths:
                 await self._reject_new_errors(proposal, errors, dry_run.unscaled)
             if not is_dry_run:
+                self._reject_open_listeners(proposal.edit, dry_run.open_listeners)
                 self._transaction.require_idle()
                 now_ms = self._clock.wall_ns() // 1_000_000
                 await self._worker.run(lambda: self.drafts.save(caller.name, proposal.after, now_ms=now_ms))
@@ -280,6 +284,17 @@ class DraftEditor:
             return faults_with_paths(self.drafts.shared_workspace(draft), lines, directory=prefix)
 
         return await self._run(convert) if lines else []
+
+    def _reject_open_listeners(self, edit: EditResult, listeners: Sequence[OpenListener]) -> None:
+        """Insist on `allow` in the listener's own form. The change plan blocks all other ways to open it."""
+        for listener in listeners:
+            if any(path[: len(listener.path)] == listener.path for path in edit.paths):
+                text = (
+                    f"This is {listener.text}. Enter the addresses that may connect, or the word any. "
+                    f"{listener.proposal(self._served)}"
+                ).rstrip()
+                fault = Fault(text=text, path=(*listener.path, "allow"))
+                raise ApiError(422, f"1 error: {listener.name}: allow: {text}", faults=(fault,))
 
     async def _reject_new_errors(
         self, proposal: Proposal, errors: Sequence[Fault], unscaled: Mapping[str, str]

@@ -24,6 +24,7 @@ from gateway.api.management.editor.configuration_uploads import Uploads
 from gateway.api.management.restart import RestartRoutes
 from gateway.api.ports import Configuration, Ports
 from gateway.core.errors import StorageError
+from gateway.pipeline.status.status import Status
 
 SCHEMA: Final = Path("configs/gateway.schema.json")
 
@@ -60,6 +61,7 @@ def configuration_resource(
         access=access,
         try_out=configuration.try_out,
         validate=configuration.validate,
+        served=ports.host(Status).model.served_hosts,
         worker=worker,
         clock=ports.clock,
         log=log,

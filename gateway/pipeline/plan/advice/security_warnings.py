@@ -9,9 +9,9 @@ import msgspec
 
 from gateway.config.document_models import DocumentsSpec
 from gateway.config.keys.networks import is_local
-from gateway.config.models import ServerLink
 from gateway.config.site import Site
 from gateway.core.errors import Problem
+from gateway.pipeline.plan.advice.open_listeners import open_listeners
 
 
 @runtime_checkable
@@ -51,14 +51,10 @@ def security_warnings(site: Site) -> Iterator[Problem]:
             yield Problem(("http", "commands"), actual, "127.0.0.1, behind a TLS proxy")
     yield from _insecure_link_settings(site)
     yield from _insecure_document_settings(site)
-    written = {rule.link for rule in site.expose if any(point.model.write for point in rule.points)}
-    for name, link in site.links.items():
-        if name not in written or not isinstance(link.model, ServerLink):
-            continue
-        address = link.model.unauthenticated_address()
-        if address is not None and not is_local(address.host):
-            actual = f"a server on {address} that accepts writes from any client"
-            yield Problem((*link.path, "listen"), actual, f"{link.model.guard}, or no write: under expose")
+    for listener in open_listeners(site):
+        yield Problem(
+            (*listener.path, "listen"), listener.text, "allow: with the addresses that may connect, or any"
+        )
     for uplink in site.uplinks.values():
         for problem in uplink.model.listeners_problems(is_local):
             yield msgspec.structs.replace(problem, path=(*uplink.path, *problem.path))

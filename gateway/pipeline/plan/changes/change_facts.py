@@ -12,6 +12,7 @@ from gateway.config.plugins.features import InstalledFeature, features
 from gateway.config.resolve.outlines import encoded_tags, outline_without_tags
 from gateway.config.resolve.served_tables import served_table
 from gateway.core.changes.change_plan import Description, encode_facts, unchecked
+from gateway.pipeline.plan.advice.open_listeners import ListenerFacts, open_listeners
 from gateway.pipeline.plan.changes.bridge_changes import bridge_facts
 from gateway.pipeline.plan.changes.calculation_changes import calculation_facts
 from gateway.pipeline.plan.changes.changed_names import other_names
@@ -62,6 +63,7 @@ def _external_facts(compiled: CompiledSite) -> Iterator[msgspec.Struct]:
     yield topic_facts(compiled)
     yield client_ids(compiled.site)
     yield load_facts(compiled)
+    yield ListenerFacts(open_listeners(compiled.site))
 
 
 def _facts(compiled: CompiledSite) -> Iterator[msgspec.Struct | None]:

@@ -14,6 +14,7 @@ from gateway.config.load import ConfigErrors, check
 from gateway.config.site import Site
 from gateway.core.changes.change_plan import Impact, Plan
 from gateway.core.point import Layout
+from gateway.pipeline.plan.advice.open_listeners import OpenListener, open_listeners
 from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.compiled import CompiledSite, Link, compile_site
 from gateway.pipeline.plan.trial.staged_secrets import staged_kinds
@@ -52,6 +53,7 @@ class ConfigDryRunResult(msgspec.Struct, frozen=True, kw_only=True):
     errors: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     unscaled: dict[str, str] = {}  # see `unscaled_floats`; formatted like errors
+    open_listeners: tuple[OpenListener, ...] = ()
     version: str = ""
     effect: Effect | None = None
     description: bytes = b""  # packed, for the change plan; set together with `effect`
@@ -124,6 +126,7 @@ def _dry_run(
     return ConfigDryRunResult(
         warnings=(*report.warnings, *report.site.located(dead_ends(compiled))),
         unscaled=unscaled,
+        open_listeners=open_listeners(report.site),
         version=report.site.version,
         effect=effect,
         description=b"" if effect is None else describe(compiled),

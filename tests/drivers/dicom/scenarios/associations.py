@@ -34,7 +34,9 @@ def caller_access_control(folder: Path) -> None:
     others.
     """
     callers = {"ECHOSCU": [], "CT9": ["10.0.0.1"]}
-    gateway = Gateway(folder / "gateway", site(callers=callers, per_caller=3, timeout="10m"))
+    gateway = Gateway(
+        folder / "gateway", site(callers=callers, allow=["127.0.0.0/25"], per_caller=3, timeout="10m")
+    )
     gateway.start()
     until(lambda: echo() == "", "an answer to C-ECHO")
     assert "Called AE Title Not Recognized" in echo("OTHER")
@@ -46,6 +48,9 @@ def caller_access_control(folder: Path) -> None:
     ):
         http_client.sendall(b"GET / HTTP/1.1\r\nHost: gateway.example\r\n\r\n")
         assert http_client.recv(100) == b""
+    with socket.create_connection(("127.0.0.1", PORT), scaled_timeout(20), ("127.0.0.200", 0)) as stranger:
+        assert stranger.recv(100) == b""
+    until(lambda: "not in the allow list" in gateway.log, "the rejection in the log")
     check_per_caller_limit()
     assert gateway.stop()[0] == 0
 

@@ -86,7 +86,7 @@ def test_the_newest_event_is_valid_after_an_outage_with_a_restart_of_the_server(
             await asyncio.sleep(5)
             await site.lose_station()
             log = await events(site, 10)
-            site.edit("listen: 10.0.0.1", "listen: 10.0.0.2")
+            site.edit("listen: 127.0.0.1", "listen: 127.0.0.2")
             await gateway._reloader._reload_config()
             assert site.server is not server
             replay(site, unsent)

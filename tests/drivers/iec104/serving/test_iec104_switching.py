@@ -60,7 +60,7 @@ def test_a_trip_right_after_closing_is_spontaneous_also_for_a_centre_that_is_awa
         await backup.rest(1)
         assert bay.seen(master=backup)[-5:] == events
 
-    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
+    play(tmp_path, story, ("listen: 127.0.0.1", "listen: 127.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
 
 
 def test_a_switch_that_does_not_arrive_gets_a_negative_termination_at_the_timeout(tmp_path):
@@ -221,7 +221,7 @@ def test_a_moving_switch_blocks_itself_for_every_centre(tmp_path, end, first, se
         await bay.command(second)
         assert sent(bay) == [(BREAKER, first), (BREAKER, second)]
 
-    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
+    play(tmp_path, story, ("listen: 127.0.0.1", "listen: 127.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
 
 
 def test_a_moving_switch_does_not_hold_back_a_trip(tmp_path):
@@ -238,7 +238,7 @@ def test_a_centre_that_is_away_gets_the_cause_after_the_server_has_restarted(tmp
     async def story(bay):
         await bay.command(OFF)
         await bay.move(MOVING, OFF, ON)
-        bay.site.edit("listen: 10.0.0.1", "listen: 10.0.0.1, t3: 30s")
+        bay.site.edit("listen: 127.0.0.1", "listen: 127.0.0.1, t3: 30s")
         assert await bay.site.gateway._reloader.reload() == ()
         await bay.rest(1)
         backup = Master(bay.site, "10.0.0.6")
@@ -246,7 +246,7 @@ def test_a_centre_that_is_away_gets_the_cause_after_the_server_has_restarted(tmp
         await backup.rest(1)
         assert bay.seen(master=backup)[-3:] == [(MOVING, 11), (OFF, 11), (ON, 3)]
 
-    play(tmp_path, story, ("listen: 10.0.0.1", "listen: 10.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
+    play(tmp_path, story, ("listen: 127.0.0.1", "listen: 127.0.0.1, clients: {a: 10.0.0.5, b: 10.0.0.6}"))
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ async def pass_first_day(feeder):
 
 def listing(kind):
     key = f"clients: {{main: {CENTRE}}}" if kind == "iec104" else f"masters: {{{MASTER}allow: {CENTRE}}}}}"
-    return "listen: 10.0.0.1", f"listen: 10.0.0.1, {key}"
+    return "listen: 127.0.0.1", f"listen: 127.0.0.1, {key}"
 
 
 def assert_settled(gateway):

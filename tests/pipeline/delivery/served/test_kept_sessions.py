@@ -87,7 +87,7 @@ def test_an_edit_of_a_device_repeats_no_state(tmp_path, kind, is_away, name):
 @pytest.mark.parametrize(
     ("edit", "reason"),
     [
-        (("listen: 10.0.0.1", "listen: 10.0.0.1, connections: 5"), "its link or its stations change"),
+        (("listen: 127.0.0.1", "listen: 127.0.0.1, connections: 5"), "its link or its stations change"),
         (("bay/earth:", "d1/flag:"), "serves another field point"),
         (("stride: 1", "stride: 1, scale: 2"), "has another type, scale or expr"),
         (('at: "co:52"', 'at: "co:52", priority: alarm'), ""),
