@@ -67,6 +67,11 @@ class _Rises:
         return max([rise for rise, at in rises if 0 <= start_ns - at <= self._plan.over_ns], default=0.0)
 
 
+def _is_buffered(batch: Batch) -> bool:
+    times = batch.source_time_ns if isinstance(batch.source_time_ns, tuple) else (batch.source_time_ns,)
+    return any(time_ns is not None and batch.received_ns - time_ns > IN_TRANSIT_NS for time_ns in times)
+
+
 class BufferedPeaks:
     """Watches the inputs of `delta` for readings that are older than their arrival."""
 
@@ -91,7 +96,9 @@ class BufferedPeaks:
 
     def add_batch(self, batch: Batch) -> None:
         """Process a batch that has device times."""
-        if self._deltas is None:
+        if self._deltas is None:  # most sites never need them
+            if batch.layout.is_of_spans or not _is_buffered(batch):
+                return
             self._deltas = self._find_deltas()
         if (deltas := self._deltas.get(batch.layout)) is None or batch.is_repeated:
             return
