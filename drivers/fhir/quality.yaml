@@ -106,12 +106,7 @@ maps: # translation_maps/documents
   insurers of visits that overlap: {status: done, how: "an open stay keeps them, and those of an open outpatient visit end with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py, tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   allergies of a retired number: {status: done, how: "a duplicate gets a note, and so does one that a deletion may mean", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   a weight that ADT repeats after a merge, a move or a new number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py]}
-  a monitor's reading that is repeated after a merge:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A reading that a monitor repeats under new order numbers, such as the last cuff pressure, is stored once for each patient number of a merged patient. Both have the same time and value."
-    remedy: "Count readings with the same code, time and value once."
+  a monitor's reading that is repeated after a merge: {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py]}
   an older list that arrives after an empty first list: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py]}
   several drafts without a date, and a file in pieces that is no PDF: {status: done, how: "they stay, with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   an entry whose local code gets another text: {status: done, how: "the older one gets a note, because the code may be a placeholder such as OTHER", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
@@ -157,10 +152,11 @@ client: # destinations and `gateway probe fhir`
   nulls in PID-2, PID-4 and PV1-50: {status: done, how: "the number gets a note, because it does not show which field or sender it is from", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
   a result whose earlier version is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, messages wait until searches find the last write", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a slow index after a takeover, and conditions that lag:
+  a slow index after a takeover: {status: done, how: "the first results are checked again when the index has them, and a version that they have missed gets a note", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
+  a slow index together with a second failure:
     status: exempt
     risk: wrong
-    when: "After a takeover or a power failure, the gateway does not know its last write. A draft that the server has not indexed yet can then stay beside a final result with another time, and so can the original of a correction if indexing takes more than 30 s. If the server's conditional creates lag too, a lost response duplicates results."
+    when: "If the first results after a takeover or a power failure miss a version that the server has not indexed yet, it stays without a note if their response is lost or the gateway stops again before they are indexed. If the server's conditional creates lag too, a lost response duplicates results. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
     remedy: "Use a server that indexes identifiers at once."
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
   second numbers that an earlier release stored:

@@ -157,7 +157,9 @@ class ResourceDelivery:
     async def _deliver(self, type_: str, item: Item) -> str | None:
         if type_ == "Bundle" and item.resource.get("type") in ("transaction", "batch"):
             if has_update_instructions(item.resource):
-                return await self._send_updates(item)
+                rejection = await self._send_updates(item) or await self._mark_missed_versions(item)
+                self._index.forget(item.mark)
+                return rejection
             return await self._send_bundle(item)
         if self._replaces:
             return await self._replace(type_, item)
@@ -270,6 +272,18 @@ class ResourceDelivery:
         self._charts.record_unfinished_merge()
         return None
 
+    async def _mark_missed_versions(self, item: Item) -> str | None:
+        """Check the first results after a restart again. The message stays queued until that is done."""
+        server = RemoteState(self._client, self._clock, self._recent, rereads=True)
+        entries = await self._index.late_notes(item.mark, server, RemoteState(self._client, self._clock))
+        if not entries:
+            return None
+        bundle, statuses = {"resourceType": "Bundle", "type": "transaction", "entry": entries}, list[int]()
+        rejection = await self._send_bundle(item._replace(resource=bundle, data=write_json(bundle)), statuses)
+        if not CONFLICTS.isdisjoint(statuses):
+            self._conflicts.retry_or_expire(item.mark, rejection or "version conflict")
+        return rejection and f"the message is stored, but an outdated result is not marked: {rejection}"
+
     async def _send_permitted(self, item: Item) -> _Outcome:
         """Send a transaction with update instructions, if need be without `Completed.optional_types`.
 
@@ -294,6 +308,7 @@ class ResourceDelivery:
         now_s = self._clock.monotonic_ns() / 1e9
         omitted = self._charts.skipped_types(now_s).union(skipped)
         for _ in range(CONFLICT_ATTEMPTS_MAX):
+            is_in_doubt = self._index.is_in_doubt  # another connection may end that during the searches
             try:
                 completed, server = await self._complete(
                     item.resource, omitted, is_retry=previous is not None
@@ -301,7 +316,9 @@ class ResourceDelivery:
             except UpdateRejectedError as error:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
-            await self._index.require_originals(completed, RemoteState(self._client, self._clock))
+            self._index.require_originals(completed)
+            if is_in_doubt:
+                self._index.watch(item.mark, server)
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 if LOCATION in optional:  # it may have a ward twice
@@ -409,7 +426,7 @@ class ResourceDelivery:
             statuses += [response.status] if rejection else [status for status, _ in entry_results]
             if rejection is None:
                 paths = self._recent.record_transaction(entries, response.body)
-                await self._index.record(entries, statuses, paths)
+                await self._index.record(item.mark, entries, statuses, paths)
         if rejection is not None:
             return rejection
         rejected = [

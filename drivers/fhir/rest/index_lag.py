@@ -1,7 +1,8 @@
 """Holds transactions after a restart until the server's searches find what was written before it.
 
 `RecentWrites` bridges a slow search index only within one run. An index that has a resource has the earlier
-ones too, so it is enough to remember the last one that was created.
+ones too, so it is enough to remember the last one that was created. After a takeover or a power failure
+that is unknown, so the first new results are checked again when the index has them.
 """
 
 from __future__ import annotations
@@ -12,15 +13,16 @@ import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from drivers.fhir.rest.remote_state import RemoteState
 from drivers.fhir.rest.resources import business_query
 from drivers.fhir.results.groups import OBSERVATION, REPORT
-from drivers.fhir.results.identity import UNIQUE, objects
+from drivers.fhir.results.identity import UNIQUE, objects, path_of, result_paths
 from drivers.fhir.results.lateness import lacks_original
+from drivers.fhir.results.unseen_versions import mark_unseen_versions
 from drivers.fhir.updates.completion import Completed
 from drivers.fhir.updates.instructions import BundleEntry
 from drivers.fhir.updates.server_state import RequestDeniedError
@@ -43,6 +45,13 @@ class _Created(msgspec.Struct, frozen=True):
     condition: str
 
 
+class _Unchecked(NamedTuple):
+    """A message whose searches may have lacked writes from before the restart."""
+
+    seen: set[str]  # the paths of what they found, and of the results that this lists
+    created: list[_Created]  # its new results and reports
+
+
 class IndexLag:
     """What all connections of a destination know about the search index. Methods raise `LinkError`."""
 
@@ -54,6 +63,12 @@ class IndexLag:
         self._before: _Created | None = None  # the last one before the restart, until it is indexed
         self._after: _Created | None = None  # the first one after it
         self._restarted_s = -math.inf  # until `_after` is indexed
+        self._unchecked: Final[dict[uuid.UUID, _Unchecked]] = {}  # by `Item.mark`
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether nothing has shown yet that searches find all writes from before the restart."""
+        return self._restarted_s != -math.inf
 
     def resume(self, state: Path, url: str, *, is_restart: bool) -> None:
         """Load what the last run has created on the server at `url`. Blocks."""
@@ -67,8 +82,39 @@ class IndexLag:
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             _log.warning("cannot read the last FHIR write", extra={"reason": f"{self._file}: {error}"})
 
+    def watch(self, mark: uuid.UUID, server: RemoteState) -> None:
+        """Remember what a message's searches have found in the time of doubt, for `late_notes`."""
+        seen = {*map(path_of, server.found), *result_paths(server.found)}
+        self._unchecked.setdefault(mark, _Unchecked(seen, []))
+
+    async def late_notes(self, mark: uuid.UUID, server: RemoteState, index: RemoteState) -> list[BundleEntry]:
+        """Return updates that mark the versions which a message has missed. `index` has no recent writes."""
+        seen, created = self._unchecked.get(mark) or _Unchecked(set(), [])
+        if not created:
+            return []
+        if not await _is_indexed(created[-1], index):
+            raise LinkError(
+                "the server's searches do not yet find the first results after the restart: retrying"
+            )
+        self._restarted_s = -math.inf
+        try:
+            return await mark_unseen_versions([item.path for item in created], seen, server)
+        except RequestDeniedError as error:  # waiting for the permission would block all other types
+            _log.warning(
+                "cannot check the first FHIR results after the restart", extra={"reason": str(error)}
+            )
+            return []
+
+    def forget(self, mark: uuid.UUID) -> None:
+        """End `watch` for a message that is delivered or rejected."""
+        self._unchecked.pop(mark, None)
+
     async def record(
-        self, entries: Sequence[BundleEntry], statuses: Sequence[int], paths: Mapping[str, str]
+        self,
+        mark: uuid.UUID,
+        entries: Sequence[BundleEntry],
+        statuses: Sequence[int],
+        paths: Mapping[str, str],
     ) -> None:
         """Remember a successful transaction. `paths` has the `Type/id` for each fullUrl."""
         created = [
@@ -78,6 +124,8 @@ class IndexLag:
             for request in objects(entry.get("request"))
             if str(request.get("ifNoneExist")).startswith(_DERIVED) and request.get("url") in _TYPES
         ]
+        if unchecked := self._unchecked.get(mark):
+            unchecked.created.extend(item for item in created if not item.path.startswith("Encounter/"))
         if not created or (file := self._file) is None:
             return
         self._after = self._after or created[0]
@@ -97,19 +145,19 @@ class IndexLag:
                 "the server's searches do not yet find what was written before the restart: retrying"
             )
         self._before = None
+        if self.is_in_doubt and self._after and await _is_indexed(self._after, server):
+            self._restarted_s = -math.inf
 
-    async def require_originals(self, completed: Completed, server: RemoteState) -> None:
+    def require_originals(self, completed: Completed) -> None:
         """Raise `LinkError` if a correction has found no original, which the index may still lack.
 
         After a power failure or a takeover, the stored resource is not the last one that was created.
         """
         created = (completed.bundle["entry"][number]["resource"] for number in completed.created)
         results = (resource for resource in created if resource["resourceType"] in {OBSERVATION, REPORT})
-        if self._restarted_s == -math.inf or not any(map(lacks_original, results)):
+        if not self.is_in_doubt or not any(map(lacks_original, results)):
             return
-        if self._after and await _is_indexed(self._after, server):
-            self._restarted_s = -math.inf
-        elif self._after or self._clock.monotonic_ns() / 1e9 - self._restarted_s < ASSUMED_LAG_S:
+        if self._after or self._clock.monotonic_ns() / 1e9 - self._restarted_s < ASSUMED_LAG_S:
             raise LinkError(
                 "found no original for a correction or cancellation: retrying, because the server's searches "
                 "may lag behind its writes from before the restart"

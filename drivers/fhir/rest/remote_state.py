@@ -46,6 +46,11 @@ class RemoteState:
         self._clock: Final = clock
         self._results: Final[dict[str, list[Resource]]] = {}
 
+    @property
+    def found(self) -> list[Resource]:
+        """What the searches have returned so far."""
+        return [resource for results in self._results.values() for resource in results]
+
     async def search(self, type_: str, query: str) -> list[Resource]:
         """Return the results of a search, corrected for index lag. See `ServerState.search`."""
         path = f"{type_}?{quote(query, safe='%=&+,')}"

@@ -9,6 +9,7 @@ from typing import Any, Final
 from drivers.fhir.definitions.resource import ID, Resource
 from drivers.fhir.rest.resources import token_query, value_query
 from drivers.fhir.results.identity import (
+    READING,
     UNIQUE,
     Token,
     identifier_tokens,
@@ -85,6 +86,24 @@ class ResultLookup:
         }
         return list(resources.values())
 
+    async def readings_at(self, times: Iterable[str], records: Iterable[str]) -> list[Resource]:
+        """Return the readings that these patient records have at these times. The caller verifies them."""
+        dates = [value_query("", time)[1:] for time in sorted(set(times))]
+        query = f"identifier={READING}|&subject={','.join(sorted(records))}"
+        found: list[Resource] = []
+        for start in range(0, len(dates), TOKENS_PER_SEARCH):
+            some = ",".join(dates[start : start + TOKENS_PER_SEARCH])
+            found += await self._server.search("Observation", f"{query}&date={some}")
+        return found
+
+    async def own_records(self, subject: str) -> list[str]:
+        """Return the path of the record that has the number in a Patient entry, if the server has one."""
+        query = self.patient_condition(subject)
+        patients = await self._server.matching("Patient", query) if query else []
+        for patient in patients:
+            self._remember(patient)
+        return list(map(path_of, patients))
+
     def patient_condition(self, subject: str) -> str:
         """Return the condition for a patient, given as an entry's fullUrl or as `Patient?condition`."""
         if subject.startswith("Patient?"):
@@ -147,11 +166,7 @@ class ResultLookup:
     async def patient_records(self, subject: str) -> frozenset[str]:
         """Return the paths of a patient's record and of all merged with it. `subject` may be such a path."""
         if subject not in self._records:
-            query = self.patient_condition(subject)
-            patients = await self._server.matching("Patient", query) if query else []
-            for patient in patients:
-                self._remember(patient)
-            self._records[subject] = await self._linked_records([subject, *map(path_of, patients)])
+            self._records[subject] = await self._linked_records([subject, *await self.own_records(subject)])
         return self._records[subject]
 
     async def _linked_records(self, paths: Sequence[str]) -> frozenset[str]:

@@ -64,8 +64,10 @@ from drivers.fhir.results.other_numbers import numbered_successor, require_no_or
 from drivers.fhir.results.readings import (
     PANEL_RESULTS_MAX,
     changes_reading,
+    is_same_reading,
     reading_tokens,
     readings_of_report,
+    readings_under_other_numbers,
     repeated_reading,
 )
 from drivers.fhir.results.resent_versions import backdate, require_certain_order, require_new_correction
@@ -274,8 +276,12 @@ class Matcher:
 
     async def _match_readings(self, groups: Sequence[Group]) -> None:
         """Match the readings that the server has only under the number of an earlier message."""
-        for group in (group for group in groups if not group.stored):
+        unmatched = [group for group in groups if not group.stored]
+        merged = await readings_under_other_numbers(unmatched, self._lookup)
+        for group in unmatched:
             same = self._lookup.with_identifiers(OBSERVATION, *reading_tokens(group))
+            if reading_tokens(group):
+                same += [other for other in merged if is_same_reading(other, group.resource)]
             stored = repeated_reading(group, await self._claims.available(group, same)) if same else None
             # A PID without a patient is still in the transaction, but its earlier readings have no subject.
             unowned = [

@@ -1,4 +1,4 @@
-"""Keeps one result for a value without a time that ADT repeats under another patient or visit number.
+"""Keeps one result for a reading that a monitor or ADT repeats under another patient or visit number.
 
 The map derives the identifier of such a reading from these numbers, so the result that stays gets both.
 """
@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import filed_under
 from drivers.fhir.rest.resources import value_query
-from drivers.fhir.results.groups import OBSERVATION, VOID
+from drivers.fhir.results.groups import OBSERVATION, REPORT, UNFINISHED, VOID
 from drivers.fhir.results.identity import (
     READING,
     WITHDRAWN,
@@ -23,6 +24,8 @@ from drivers.fhir.results.identity import (
     time_of,
     without_identity,
 )
+from drivers.fhir.results.readings import is_same_reading
+from drivers.fhir.transactions import with_references
 from drivers.fhir.updates.instructions import NEW
 from drivers.fhir.updates.pending import PendingState, with_list
 from drivers.fhir.updates.server_state import RequestDeniedError, UpdateRejectedError
@@ -32,16 +35,60 @@ _DETAILS: Final = ("status", "device", "bodySite", "note", "interpretation")
 
 
 async def join_repeated_readings(state: PendingState) -> None:
-    """Compare new and moved readings with the others of their visit. Raises `UpdateRejectedError`."""
+    """Compare new and moved readings with the others of their patient. Raises `UpdateRejectedError`."""
+    try:
+        await _join_timed(state)
+        await _join_untimed(state)
+    except RequestDeniedError as error:  # waiting for the permission would block all other patients
+        raise UpdateRejectedError(f"cannot find the readings of a merged record: {error}") from None
+
+
+async def _join_timed(state: PendingState) -> None:
+    """Join a monitor's moved readings with the repetitions that have overtaken the merge."""
+    moved: dict[str, list[Resource]] = {}  # by patient
+    for address, reading in state.written(OBSERVATION):
+        is_moved = len(filed_under(reading)) > 1 and not state.stated(address)
+        if is_moved and _is_valid_reading(reading) and time_of(reading):
+            moved.setdefault(targets(reading, "subject")[0], []).append(reading)
+    for patient, readings in moved.items():
+        is_stored = patient.startswith("Patient/")
+        own = await state.lookup.readings_at(map(time_of, readings), [patient]) if is_stored else []
+        at_time: dict[str, list[Resource]] = {}
+        for other in own:
+            if targets(other, "subject") == [patient] and _is_valid_reading(other):
+                at_time.setdefault(time_of(other), []).append(other)
+        for reading in readings:
+            for other in at_time.get(time_of(reading), ()):
+                is_apart = filed_under(other) != filed_under(reading) and not state.is_written(path_of(other))
+                if is_apart and is_same_reading(reading, other):
+                    kept, copy = (other, reading) if _is_further(other, reading) else (reading, other)
+                    await _replace(kept, copy, state)
+                    break
+
+
+def _is_further(first: Resource, second: Resource) -> bool:
+    return first.get("status") not in UNFINISHED and second.get("status") in UNFINISHED
+
+
+async def _replace(kept: Resource, copy: Resource, state: PendingState) -> None:
+    """Give up a copy, and let its reports list the reading that stays."""
+    state.put(path_of(kept), kept, _with_identifiers_of(kept, copy))
+    state.put(path_of(copy), copy, _given_up(copy))
+    reports: dict[str, Resource] = {}
+    for record in sorted(filed_under(copy)):
+        stored = await state.lookup.all_of_patient(REPORT, record, result=path_of(copy))
+        reports |= {path_of(report): report for report in stored}
+    for address, report in (reports | dict(state.written(REPORT))).items():
+        state.put(address, report, with_references(report, {path_of(copy): path_of(kept)}))
+
+
+async def _join_untimed(state: PendingState) -> None:
+    """Join the values without a time that ADT repeats in one visit."""
     for address, _ in list(state.written(OBSERVATION)):
         reading = await state.get(address) or {}  # an earlier one may have been joined with it
         if not _is_untimed_reading(reading) or not ("id" in reading or NEW in state.instructions(address)):
             continue
-        try:
-            other = await _equal_reading(address, reading, state)
-        except RequestDeniedError as error:  # waiting for the permission would block all other patients
-            raise UpdateRejectedError(f"cannot find the readings of a merged record: {error}") from None
-        if other is None:
+        if (other := await _equal_reading(address, reading, state)) is None:
             continue
         if "id" in reading:  # it has moved, and is what a message with the former number looks for
             state.put(address, reading, _with_identifiers_of(reading, other))
@@ -51,9 +98,12 @@ async def join_repeated_readings(state: PendingState) -> None:
             state.put(path_of(other), other, _with_identifiers_of(other, reading))
 
 
+def _is_valid_reading(result: Resource) -> bool:
+    return result.get("status") not in VOID and bool(identifier_value(result, READING))
+
+
 def _is_untimed_reading(result: Resource) -> bool:
-    is_valid = result.get("status") not in VOID
-    return is_valid and bool(identifier_value(result, READING)) and not time_of(result)
+    return _is_valid_reading(result) and not time_of(result)
 
 
 async def _equal_reading(address: str, reading: Resource, state: PendingState) -> Resource | None:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.patient_types import filed_under
 from drivers.fhir.results.groups import CANCELLED, REPORT, UNFINISHED, Group, Revision
 from drivers.fhir.results.identity import (
     KEY_AND_TIME,
@@ -20,9 +21,12 @@ from drivers.fhir.results.identity import (
     has_same_code,
     identifier_token,
     identifier_value,
+    is_same_time,
     objects,
+    observed_value,
     path_of,
     result_paths,
+    targets,
     time_of,
 )
 from drivers.fhir.results.lateness import is_older
@@ -64,6 +68,30 @@ def reading_tokens(group: Group) -> list[Token]:
     """Return the identifier that the repetitions of a reading share, if the group is one reading."""
     value = identifier_value(group.resource, READING) if len(group.entries) == 1 else ""
     return [(READING, value)] if value else []
+
+
+def is_same_reading(first: Resource, second: Resource) -> bool:
+    """Return whether two readings with a time would share their identifier under one patient number."""
+    return (
+        all(identifier_value(reading, READING) for reading in (first, second))
+        and has_same_code(first, second)
+        and is_same_time(time_of(first), time_of(second))
+        and observed_value(first) == observed_value(second)
+        and all(first.get(name) == second.get(name) for name in ("device", "bodySite"))
+    )
+
+
+async def readings_under_other_numbers(groups: Sequence[Group], lookup: ResultLookup) -> list[Resource]:
+    """Return the readings at the times of these groups that came with another number of a merged patient."""
+    timed = [group for group in groups if group.subject and group.time and reading_tokens(group)]
+    found = []
+    for subject in dict.fromkeys(group.subject for group in timed):
+        if len(records := await lookup.patient_records(subject)) > 1:
+            own = set(await lookup.own_records(subject))
+            for stored in await lookup.readings_at((group.time for group in timed), records):
+                former = filed_under(stored).difference(targets(stored, "subject"))
+                found += [stored] if own.isdisjoint(former or filed_under(stored)) else []
+    return found
 
 
 def repeated_reading(group: Group, candidates: Sequence[Resource]) -> Resource | None:

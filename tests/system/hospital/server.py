@@ -230,6 +230,8 @@ def _index(resource: Resource, name: str) -> set[str]:
         return {text for system, value in pairs for text in (f"{system}|{value}", f"{system}|", value)}
     if name == "code":
         return {coding.get("code") for coding in resource.get("code", {}).get("coding", ())}
+    if name == "date" and resource["resourceType"] == "Observation":
+        return {resource.get("effectiveDateTime")}
     if name in {"_id", "status"}:
         return {resource.get(name.lstrip("_"))}
     if name in REFERENCES:

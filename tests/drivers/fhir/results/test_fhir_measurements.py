@@ -6,6 +6,8 @@ import base64
 
 import pytest
 
+from drivers.fhir.results.identity import WITHDRAWN, path_of, targets
+from tests.drivers.fhir.server.stored_resources import search_resources, store_documents
 from tests.drivers.fhir.updates.feed_messages import feed, sent_twice
 from tests.drivers.fhir.updates.identity_messages import History, pv1
 from tests.drivers.fhir.updates.update_rig import segment
@@ -133,6 +135,41 @@ def test_a_reading_is_changed_under_the_number_that_repeated_it(
 ) -> None:
     change = reading(2, fields, {3: "N1", 7: "202002020801"})
     assert values(sent_twice(reading(0), reading(1), change)) == [expected]
+
+
+def around_a_merge(fields: dict[int, str], order: str, event: str = "A40") -> list:
+    """Return a reading of A (0), the merge into B (1), and two readings of B (2, 3) with these fields."""
+    later = [reading(minute, fields, patient="B^^^HOSP") for minute in (2, 3)]
+    messages = [reading(0), feed(event, "MRG|A^^^HOSP", patient="B^^^HOSP", at=1), *later]
+    return [messages[int(number)] for number in order]
+
+
+@pytest.mark.parametrize("order", ["0123", "0213", "0231", "1230"])
+@pytest.mark.parametrize(("event", "status"), [("A40", "R"), ("A40", "F"), ("A47", "R")])
+def test_a_reading_that_is_repeated_under_the_surviving_number_is_one_result(order, event, status) -> None:
+    messages = around_a_merge({11: status}, order, event)
+    history = History()
+    for _ in range(2):
+        history.accept(*messages)
+        (valid,) = [item for item in history.resources_of_type("Observation") if item["status"] != WITHDRAWN]
+        assert valid["status"] == {"R": "preliminary", "F": "final"}[status]
+        reports = history.resources_of_type("DiagnosticReport")
+        assert [targets(report, "result") for report in reports] == [[path_of(valid)]] * 3
+
+
+@pytest.mark.parametrize("order", ["012", "021"])
+@pytest.mark.parametrize("fields", [{5: "121"}, {14: "202002020756"}, {18: "M2"}, {20: "LA"}, {3: "1^^MDC"}])
+def test_readings_that_differ_stay_apart_in_a_merge(fields: dict[int, str], order: str) -> None:
+    history = History(*around_a_merge(fields, order))
+    assert [item["status"] for item in history.resources_of_type("Observation")] == ["preliminary"] * 2
+
+
+@pytest.mark.parametrize("order", ["0123", "0231"])
+def test_the_own_server_joins_the_readings_of_a_merged_patient_too(tmp_path, order: str) -> None:
+    rejections, store = store_documents(tmp_path, *around_a_merge({}, order))
+    statuses = [item["status"] for item in search_resources(store, "Observation")]
+    store.close()
+    assert (set(rejections), statuses.count("preliminary")) == ({None}, 1)
 
 
 def test_a_weight_that_adt_repeats_is_one_result_for_each_visit_and_value() -> None:

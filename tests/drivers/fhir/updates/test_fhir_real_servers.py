@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import uuid
+from contextlib import suppress
 from typing import Any
 from unittest.mock import Mock
 
@@ -85,7 +86,7 @@ def test_after_a_takeover_a_correction_waits_until_its_original_is_indexed(tmp_p
     monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
     forget_writes(tmp_path)
     with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
-        SlowIndex().send(*messages, state=tmp_path)
+        SlowIndex().send(adt("A01"), messages[1], state=tmp_path)
     assert Server().send(oru(7, "C", "without an original"), state=tmp_path) == [None]
 
 
@@ -120,6 +121,42 @@ def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkey
             assert await run(adt("A08")) is None
 
     asyncio.run(restarts())
+
+
+@pytest.mark.parametrize("is_indexed", [False, True])
+@pytest.mark.parametrize(
+    ("first", "second", "code", "marked"),
+    [
+        ("P", "F", "K", ["old"]),
+        ("P", "F", "NA", ["old"]),
+        ("F", "C", "K", ["old"]),
+        ("F", "P", "K", ["new"]),
+        ("F", "F", "K", []),
+    ],
+)
+def test_after_a_takeover_a_version_that_the_index_lacked_is_marked(
+    tmp_path, monkeypatch, first, second, code, marked, is_indexed
+) -> None:
+    monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
+    server, later = SlowIndex(), oru(7, second, "new", code=code)
+
+    async def takeover() -> None:
+        async with listening(server) as port:
+            async with destination(port, timeout="60s") as client:
+                client.set_state_dir(tmp_path)
+                assert await client.send(outgoing(oru(8, first, "old"), 1)) is None
+            forget_writes(tmp_path)
+            server.index.kept.update(server.kept if is_indexed else {})
+            async with destination(port, timeout="60s") as client:
+                client.set_state_dir(tmp_path)
+                with suppress(LinkError):
+                    await client.send(outgoing(later, 2))
+                server.index.kept = server.kept
+                assert await client.send(outgoing(later, 2)) is None
+
+    asyncio.run(takeover())
+    noted = [result["valueString"] for result in server.resources_of_type("Observation") if "note" in result]
+    assert noted == ([] if is_indexed else marked)
 
 
 def test_an_unusable_file_for_the_last_write_is_logged_and_stops_no_message(tmp_path, caplog) -> None:

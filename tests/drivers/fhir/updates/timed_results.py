@@ -12,11 +12,11 @@ def at(hour: int) -> str:
     return f"20200131{hour:02}0000+0100"
 
 
-def oru(hour: int, status: str, value: str, number: str = "A^^^CLINIC") -> Any:
+def oru(hour: int, status: str, value: str, number: str = "A^^^CLINIC", code: str = "K") -> Any:
     return bundle(
         "hl7/oru-to-fhir",
         f"MSH|^~\\&|LAB|CLINIC|||{at(12)}||ORU^R01|{value}|P|2.5",
         f"PID|||{number}",
         segment("OBR", {2: "P1", 3: "S1^LAB", 4: "BMP^Panel^L", 7: at(hour), 25: status}),
-        segment("OBX", {2: "ST", 3: "K^Potassium^L", 5: value, 11: status}),
+        segment("OBX", {2: "ST", 3: f"{code}^Potassium^L", 5: value, 11: status}),
     )
