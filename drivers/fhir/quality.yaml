@@ -153,10 +153,10 @@ client: # destinations and `gateway probe fhir`
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
   a result whose earlier version is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, messages wait until searches find the last write", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
   a slow index after a takeover: {status: done, how: "the first results are checked again when the index has them, and a version that they have missed gets a note", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a slow index together with a second failure:
+  a slow index after a second takeover or failure, and conditions that lag:
     status: exempt
     risk: wrong
-    when: "If the first results after a takeover or a power failure miss a version that the server has not indexed yet, it stays without a note if their response is lost or the gateway stops again before they are indexed. If the server's conditional creates lag too, a lost response duplicates results. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
+    when: "A draft or original that the server has not indexed yet can stay, without a note, beside a version with another time. This needs a takeover by a gateway that has already delivered since its start, or a lost response or another stop during the first results after a takeover or power failure. If the server's conditional creates lag too, a lost response duplicates results. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
     remedy: "Use a server that indexes identifiers at once."
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
   second numbers that an earlier release stored:

@@ -273,7 +273,7 @@ class ResourceDelivery:
         return None
 
     async def _mark_missed_versions(self, item: Item) -> str | None:
-        """Check the first results after a restart again. The message stays queued until that is done."""
+        """Check the first results after a start again. The message stays queued until that is done."""
         server = RemoteState(self._client, self._clock, self._recent, rereads=True)
         entries = await self._index.late_notes(item.mark, server, RemoteState(self._client, self._clock))
         if not entries:
@@ -317,8 +317,7 @@ class ResourceDelivery:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
             self._index.require_originals(completed)
-            if is_in_doubt:
-                self._index.watch(item.mark, server)
+            self._index.watch(item.mark, server, was_in_doubt=is_in_doubt)
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 if LOCATION in optional:  # it may have a ward twice

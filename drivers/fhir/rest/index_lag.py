@@ -62,17 +62,14 @@ class IndexLag:
         self._is_unsaved = False
         self._before: _Created | None = None  # the last one before the restart, until it is indexed
         self._after: _Created | None = None  # the first one after it
-        self._restarted_s = -math.inf  # until `_after` is indexed
+        self._restarted_s = -math.inf
+        self.is_in_doubt = False  # from the start until searches find something that was written after it
         self._unchecked: Final[dict[uuid.UUID, _Unchecked]] = {}  # by `Item.mark`
-
-    @property
-    def is_in_doubt(self) -> bool:
-        """Whether nothing has shown yet that searches find all writes from before the restart."""
-        return self._restarted_s != -math.inf
 
     def resume(self, state: Path, url: str, *, is_restart: bool) -> None:
         """Load what the last run has created on the server at `url`. Blocks."""
         self._file = state / "fhir" / f"created-{uuid.uuid5(uuid.NAMESPACE_URL, url).hex}"
+        self.is_in_doubt = True  # also in its first run, a standby follows another gateway
         if is_restart:
             self._restarted_s = self._clock.monotonic_ns() / 1e9
         try:
@@ -82,10 +79,11 @@ class IndexLag:
         except (OSError, ValueError, msgspec.MsgspecError) as error:
             _log.warning("cannot read the last FHIR write", extra={"reason": f"{self._file}: {error}"})
 
-    def watch(self, mark: uuid.UUID, server: RemoteState) -> None:
-        """Remember what a message's searches have found in the time of doubt, for `late_notes`."""
-        seen = {*map(path_of, server.found), *result_paths(server.found)}
-        self._unchecked.setdefault(mark, _Unchecked(seen, []))
+    def watch(self, mark: uuid.UUID, server: RemoteState, *, was_in_doubt: bool) -> None:
+        """Remember for `late_notes` what a message's searches have found, if they began in doubt."""
+        if was_in_doubt:
+            seen = {*map(path_of, server.found), *result_paths(server.found)}
+            self._unchecked.setdefault(mark, _Unchecked(seen, []))
 
     async def late_notes(self, mark: uuid.UUID, server: RemoteState, index: RemoteState) -> list[BundleEntry]:
         """Return updates that mark the versions which a message has missed. `index` has no recent writes."""
@@ -94,15 +92,13 @@ class IndexLag:
             return []
         if not await _is_indexed(created[-1], index):
             raise LinkError(
-                "the server's searches do not yet find the first results after the restart: retrying"
+                "the server's searches do not yet find the first results after the start: retrying"
             )
-        self._restarted_s = -math.inf
+        self.is_in_doubt = False
         try:
             return await mark_unseen_versions([item.path for item in created], seen, server)
         except RequestDeniedError as error:  # waiting for the permission would block all other types
-            _log.warning(
-                "cannot check the first FHIR results after the restart", extra={"reason": str(error)}
-            )
+            _log.warning("cannot check the first FHIR results after the start", extra={"reason": str(error)})
             return []
 
     def forget(self, mark: uuid.UUID) -> None:
@@ -146,7 +142,7 @@ class IndexLag:
             )
         self._before = None
         if self.is_in_doubt and self._after and await _is_indexed(self._after, server):
-            self._restarted_s = -math.inf
+            self.is_in_doubt = False
 
     def require_originals(self, completed: Completed) -> None:
         """Raise `LinkError` if a correction has found no original, which the index may still lack.
@@ -155,7 +151,7 @@ class IndexLag:
         """
         created = (completed.bundle["entry"][number]["resource"] for number in completed.created)
         results = (resource for resource in created if resource["resourceType"] in {OBSERVATION, REPORT})
-        if not self.is_in_doubt or not any(map(lacks_original, results)):
+        if not self.is_in_doubt or self._restarted_s == -math.inf or not any(map(lacks_original, results)):
             return
         if self._after or self._clock.monotonic_ns() / 1e9 - self._restarted_s < ASSUMED_LAG_S:
             raise LinkError(

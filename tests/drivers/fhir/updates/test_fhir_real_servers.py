@@ -71,8 +71,8 @@ def test_own_writes_are_found_before_they_are_indexed() -> None:
 
 def test_after_a_takeover_a_correction_waits_until_its_original_is_indexed(tmp_path, monkeypatch) -> None:
     server = SlowIndex()
-    assert server.send(oru(8, "F", "old"), state=tmp_path) == [None]
-    forget_writes(tmp_path)
+    assert server.send(state=tmp_path) == []
+    assert server.send(oru(8, "F", "old")) == [None]  # by the other gateway
     with pytest.RaisesGroup(pytest.RaisesExc(LinkError, match="found no original")):
         server.send(oru(7, "C", "new"), state=tmp_path)
     server.index.kept.update(server.kept)
@@ -108,8 +108,9 @@ def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkey
                 return await client.send(outgoing(transaction, 1))
 
         async with listening(server) as port:
-            assert await run(oru(8, first, "old")) is None
-            with pytest.raises(LinkError, match="do not yet find"):
+            with pytest.raises(LinkError, match="do not yet find the first results"):
+                await run(oru(8, first, "old"))
+            with pytest.raises(LinkError, match="do not yet find what was written"):
                 await run(oru(7, second, "new"))
             server.index.kept.update(server.kept)
             assert await run(oru(7, second, "new")) is None
@@ -135,17 +136,14 @@ def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkey
     ],
 )
 def test_after_a_takeover_a_version_that_the_index_lacked_is_marked(
-    tmp_path, monkeypatch, first, second, code, marked, is_indexed
+    tmp_path, first, second, code, marked, is_indexed
 ) -> None:
-    monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
     server, later = SlowIndex(), oru(7, second, "new", code=code)
 
     async def takeover() -> None:
         async with listening(server) as port:
             async with destination(port, timeout="60s") as client:
-                client.set_state_dir(tmp_path)
                 assert await client.send(outgoing(oru(8, first, "old"), 1)) is None
-            forget_writes(tmp_path)
             server.index.kept.update(server.kept if is_indexed else {})
             async with destination(port, timeout="60s") as client:
                 client.set_state_dir(tmp_path)
