@@ -29,7 +29,7 @@ BASE = {"version": 1, "gateway": {"name": "gw"}, "http": {"listen": "127.0.0.1:0
 
 
 def consumption_rows(gateway, *tags):
-    assert gateway.get("/v1/consumption").status == 404  # the HTTP service has no login
+    assert gateway.get("/v1/consumption").code == 403  # the HTTP service has no login
     arguments = ["consumption", "--state", str(gateway.state), "--period", "year", "--json", *tags]
     return json.loads(CliRunner().invoke(cli, arguments).stdout)["meters"]
 

@@ -38,11 +38,14 @@ class _TlsIfOffered(Connection):
     asyncmy would request it anyway, and a server blocks a host after 100 failed handshakes in a row.
     """
 
+    server_capabilities: int
+    _client_flag: int
+
     async def _request_authentication(self) -> None:
         if not self.server_capabilities & CLIENT.SSL:
             self._ssl_context = None
             self._client_flag &= ~CLIENT.SSL
-        await super()._request_authentication()
+        await super()._request_authentication()  # type: ignore[misc]  # its stub omits private methods
 
 
 class AsyncmyDatabase:

@@ -120,4 +120,4 @@ def test_a_typed_database_url_need_not_be_in_its_normal_form(tmp_path):
 
     with recording(respond=lambda _: NO_CONTENT) as peer:
         asyncio.run(main(peer))
-    assert len(peer.connections) == 2
+    assert len(peer.connections) == 3  # the first URL tries with TLS, and then without

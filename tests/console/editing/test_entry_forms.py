@@ -377,8 +377,6 @@ def test_servers_documents_history_and_calculated_devices(open_page, erik, tmp_p
 
 def test_a_source_on_the_network_must_say_who_may_connect(open_page, erik):
     page = open_page("erik", "connections")
-    open_form(page, kind="destination")
-    save(page, {"name": "archive", "driver": "hl7", "host": "127.0.0.1:1"})
     open_form(page, kind="source")
     fill(page, {"name": "lab", "driver": "hl7", "listen": "0.0.0.0:2575"})
     page.click(f"{FORM} button.main")
