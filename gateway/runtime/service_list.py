@@ -20,7 +20,7 @@ from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.plan.compiled import CompiledSite
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.status.stopped_mappings import StoppedMappings
+from gateway.pipeline.status.site_problems import SiteProblems
 from gateway.pipeline.views.source import Status
 from gateway.runtime import orphaned_backlog
 from gateway.runtime.attached_service import ServiceKind
@@ -87,12 +87,12 @@ _AFTER_LINKS: Final = (
     ServiceKind(
         name="mappings",
         section=lambda compiled: compiled.site.stopped_mappings() or None,
-        make=lambda _ports: StoppedMappings(),
+        make=lambda _ports: SiteProblems(),
     ),
     ServiceKind(
         name="ratios",
         section=lambda compiled: compiled.site.undecided_ratios() or None,
-        make=lambda _ports: StoppedMappings(),
+        make=lambda _ports: SiteProblems(),
     ),
 )
 

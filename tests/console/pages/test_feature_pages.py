@@ -37,6 +37,7 @@ STATUS = {
     "config_version": "abc",
     "interventions": [],
     "changes": [],
+    "actions": [],
     "alarms": [],
 }
 
