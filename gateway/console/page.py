@@ -81,7 +81,11 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
         except (Exception, SystemExit, asyncio.CancelledError) as error:
             if _ends_request(error):
                 raise
-            _log.exception("cannot fill a panel", extra={"feature": feature})
+            # A reload can remove the page's subject before the console has the new list of tags.
+            is_gone = isinstance(error, ApiError) and error.problem.status == 404
+            _log.error(
+                "cannot fill a panel", exc_info=not is_gone, extra={"feature": feature, "reason": error}
+            )
             return FilledPanel(
                 feature, FAILED_PANEL, {"feature": feature, "headline": _FAILED.format(feature)}
             )

@@ -11,7 +11,12 @@ from gateway.console.page import PageRequest, Panel
 
 async def _show_steps(request: PageRequest) -> dict[str, Any]:
     name = "{device}/{tag}".format_map(request.request.path_params)
-    return {"explanation": await request.read("/explain", query=f"tag={quote(name)}")}
+    try:
+        return {"explanation": await request.read("/explain", query=f"tag={quote(name)}")}
+    except ApiError as error:
+        if error.problem.status not in {400, 404}:  # it has just been renamed or removed
+            raise
+        return {"explanation": None}
 
 
 async def _show_example(request: PageRequest) -> dict[str, Any]:

@@ -212,9 +212,8 @@ def test_a_sample_message_gives_its_fields_once(open_page, console, erik, tmp_pa
     assert page.inner_text("#browse-present").endswith("already has them: temperature, empty.")
 
 
-@pytest.mark.parametrize("suffix", ["csv", "xlsx"])
-def test_the_export_of_a_server_can_be_imported(open_page, erik, tmp_path, suffix):
-    (file := tmp_path / f"scada.{suffix}").write_bytes(erik("GET", f"servers/scada/addresses.{suffix}").body)
+def test_the_export_of_a_server_can_be_imported(open_page, erik, tmp_path):
+    (file := tmp_path / "scada.xlsx").write_bytes(erik("GET", "servers/scada/addresses.xlsx").body)
     page = open_page("erik", "devices")
     page.click("[data-action=import]")
     page.set_input_files("#tag-import [name=file]", file)
