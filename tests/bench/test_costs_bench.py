@@ -25,9 +25,9 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     assert {"modbus", "dicom"} < simulators_of(simulated_part(site)).keys()  # raises if one is missing
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
-    # `mappings` only reports configuration errors. A cluster member has no cache: it is measured alone.
+    # `mappings` and `ratios` only report problems. A cluster member has no cache: it is measured alone.
     # A pair needs three gateways: bench/gateways/pair.py measures it.
-    assert missing == ["redundancy", "mappings", "cache"]
+    assert missing == ["redundancy", "mappings", "ratios", "cache"]
 
 
 @pytest.mark.kills

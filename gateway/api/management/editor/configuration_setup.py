@@ -61,7 +61,7 @@ def configuration_resource(
         access=access,
         try_out=configuration.try_out,
         validate=configuration.validate,
-        served=ports.host(Status).model.served_hosts,
+        served=lambda component: ports.host(Status).model.served_hosts(component),
         worker=worker,
         clock=ports.clock,
         log=log,
