@@ -115,7 +115,7 @@ async def reload(gateway: Gateway, text: str) -> None:
 def test_services_start_in_the_released_order() -> None:
     assert [kind.name for kind in service_kinds()] == [
         "history", "http", "management", "uplinks", "alarms", "notify", "own alarms", "redundancy", "sync",
-        "analyze", "windows", "bridges", "servers", "mappings",
+        "analyze", "windows", "bridges", "servers", "mappings", "ratios",
         "cache", "cache queue", "cluster", "leading", "storage", "documents", "records", "fleet",
     ]  # fmt: skip
 
