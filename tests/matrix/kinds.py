@@ -76,6 +76,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
     "service fleet": _NO_PLANT,
     "service leading": "service/leading",
     "service mappings": _NO_PLANT,
+    "service ratios": _NO_PLANT,
     "service redundancy": _NO_PAIR,
     "service sync": _NO_PLANT,
     "service windows": _NO_PLANT,

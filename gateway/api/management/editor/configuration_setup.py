@@ -61,7 +61,7 @@ def configuration_resource(
         access=access,
         try_out=configuration.try_out,
         validate=configuration.validate,
-        served=lambda component: ports.host(Status).model.served_hosts(component),
+        served=lambda name: ports.host(Status).model.served_hosts(name),  # noqa: PLW0108 - looked up on use
         worker=worker,
         clock=ports.clock,
         log=log,
