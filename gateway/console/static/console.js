@@ -47,9 +47,9 @@ export async function api(method, path, content, { parse = JSON.parse, version =
 
 // The server renders <time data-ms> in the plant's time zone. Reformat it if the user chose another zone.
 
-function formatTimes() {
+export function formatTimes(root = document) {
   if (zoneChoice() === "plant") return;
-  for (const time of document.querySelectorAll("time[data-ms]")) time.textContent = timeText(Number(time.dataset.ms));
+  for (const time of root.querySelectorAll("time[data-ms]")) time.textContent = timeText(Number(time.dataset.ms));
 }
 
 /** Stores the value of a select element in localStorage, and calls `change(value)` when it changes. */

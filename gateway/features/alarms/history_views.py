@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Callable, Mapping
 from datetime import datetime, tzinfo
-from typing import Final
+from functools import cache
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -19,6 +21,7 @@ EVENTS_MAX: Final = 1000
 TAG_EVENTS_MAX: Final = 10
 _COLUMNS: Final = ("time", "alarm", "event", "by", "comment", "until", "priority", "text", "value", "unit")
 _BOM: Final = "\ufeff".encode()  # without it, Excel decodes characters such as °C incorrectly
+Labels: TypeAlias = Callable[[str], Mapping[int, str]]  # returns the labels of a tag's values
 
 
 class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,23 +40,28 @@ class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
 def change_view(change: AlarmChange) -> AlarmChangeView:
     """Convert a stored change to its API representation."""
     fields = msgspec.structs.asdict(change)
+    del fields["identity"]
     fields["priority"] = AlarmPriority(change.priority).name.lower()
     return AlarmChangeView(**fields)
 
 
-def history_table(log: AlarmLog, zone: tzinfo) -> bytes:
+def history_table(log: AlarmLog, zone: tzinfo, labels: Labels) -> bytes:
     """Return all events as CSV, oldest first."""
     events: list[list[AlarmChange | LoggedAction]] = [[*log.changes], [*log.actions]]
-    rows = (_row(event, zone) for event in heapq.merge(*events, key=lambda event: event.time_ms))
+    labels = cache(labels)
+    rows = (_row(event, zone, labels) for event in heapq.merge(*events, key=lambda event: event.time_ms))
     return _BOM + csv_table(_COLUMNS, rows)
 
 
-def _row(event: AlarmChange | LoggedAction, zone: tzinfo) -> list[str | float | None]:
+def _row(event: AlarmChange | LoggedAction, zone: tzinfo, labels: Labels) -> list[str | float | None]:
     time = datetime.fromtimestamp(event.time_ms / 1000, zone).isoformat(sep=" ", timespec="milliseconds")
     if isinstance(event, LoggedAction):
         until = event.until and zoned_time(event.until, zone)
         return [time, event.name, event.did, event.by, event.comment, until, "", "", "", ""]
     kind = "removed" if event.removed_while else "raised" if event.active else "cleared"
     value = str(event.value).lower() if isinstance(event.value, bool) else event.value
+    source, _, condition = event.name.partition(":")
+    if condition == "state" and isinstance(event.value, int):
+        value = labels(source).get(event.value, value)
     priority = AlarmPriority(event.priority).name.lower()
     return [time, event.name, kind, "", "", "", priority, event.text, value, event.unit]

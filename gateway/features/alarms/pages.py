@@ -14,6 +14,7 @@ from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.encoding.float32 import shortest_floats
 from gateway.features.alarms.history_views import EVENTS_MAX, TAG_EVENTS_MAX
+from gateway.features.alarms.payloads import handling_version
 
 STALE_MS: Final = 24 * 3_600_000
 URGENT_SHOWN: Final = 5  # on the Overview page; the rest are on the Alarms page
@@ -54,10 +55,11 @@ async def _list(request: PageRequest, **query: object) -> dict[str, Any]:
 
 
 def _for_display(request: PageRequest, alarm: Mapping[str, Any]) -> dict[str, Any]:
-    """Add the value that raised the alarm, and whether it has been active for more than 24 hours."""
+    """Add its version, the value that raised the alarm, and whether it is stale."""
     value = alarm.get("onset_value", alarm.get("value") if alarm["active"] else None)
     return {
         **alarm,
+        "version": handling_version(alarm),
         "raised_at": _value_text(request, alarm["name"], value),
         "is_stale": alarm["active"] and 0 < _ms(alarm.get("since")) < request.image.now_ms - STALE_MS,
     }

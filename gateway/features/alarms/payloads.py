@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final, Protocol, runtime_checkable
+from collections.abc import Callable, Mapping
+from typing import Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -16,6 +16,7 @@ from gateway.api.query import (
 from gateway.core.alarms import SILENCED, AlarmAction, AlarmPriority, AlarmState, AlarmValue
 from gateway.core.formatting import rfc3339, rounded
 from gateway.core.quality import describe
+from gateway.core.shown_state import state_version
 
 PATH: Final = "/v1/alarms"
 NAMES_MAX: Final = 10_000
@@ -63,10 +64,11 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def notes(self) -> str:
         """Return the alarm's text, first-out mark, shelving, quality and comment as one line."""
+        until = "also shelved until" if self.state == "out-of-service" else "until"
         notes = (
             self.text,
             "first out" if self.first_out else "",
-            f"until {self.shelved_until}" if self.shelved_until else "",
+            f"{until} {self.shelved_until}" if self.shelved_until else "",
             f"value is {self.quality}" if self.quality.startswith("bad") else "",
             f"{self.comment_by}: {self.comment}" if self.comment_by else self.comment,
         )
@@ -136,6 +138,7 @@ class AlarmRequest(msgspec.Struct, frozen=True, kw_only=True):
     for_ns: int = 0
     # of the state that the client saw; an alarm that was raised again since is rejected
     sequence: int | None = None
+    if_match: str = ""  # the `handling_version` that the client saw
 
 
 @runtime_checkable
@@ -199,6 +202,15 @@ def alarm_view(state: AlarmState) -> AlarmView:
         by=state.changed_by,
         sequence=state.sequence,
     )
+
+
+def handling_version(view: Mapping[str, Any]) -> str:
+    """Return the version of what operators have done to an alarm, from the fields of its `AlarmView`.
+
+    It ignores the condition, because a chattering alarm could otherwise never be shelved.
+    """
+    keys = ("acknowledged", "confirmed", "shelved_until", "comment", "comment_by")
+    return state_version(view["state"] == "out-of-service", [view.get(key) or None for key in keys])
 
 
 def _time(time_ns: int | None) -> str:

@@ -46,7 +46,8 @@ from gateway.features.alarms.publishing.restatement import AbsentFault, Restatem
 from gateway.features.alarms.publishing.sequence_clock import SequenceClock
 from gateway.features.alarms.removal import listed_as
 from gateway.features.alarms.saving.history import AlarmHistory, AlarmLog
-from gateway.features.alarms.saving.ownership import AlarmOwners, with_current_owners
+from gateway.features.alarms.saving.log_names import LogNames
+from gateway.features.alarms.saving.ownership import AlarmOwners, Renames, with_current_owners
 from gateway.features.alarms.saving.pair_state import PairState
 from gateway.features.alarms.saving.run_marks import RunMarks
 from gateway.features.alarms.saving.saver import AlarmSaver
@@ -106,6 +107,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             state.source for state in self._saved_state.alarms[len(stored.alarms) :]
         ]
         self._owners: Final = AlarmOwners(probation or Probation(), ownerless, self.save_later)
+        self._renames = Renames()  # only while a plan is being connected
         # above any sequence number already published
         last, now_ms = self._saved_state.sequence, clock.wall_ns() // 1_000_000
         first = now_ms if now_ms > last else last + _UNSAVED_CHANGES
@@ -178,6 +180,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         saved, self._saved_state = self._saved_state, None
         self._events.select((saved or self._events).selections, section.selections)
         arriving, changed = self._reassign(saved, section, now)
+        self._history.names = self._requests.names = LogNames(section.points)
         if section.events is not None and self._events.layout is None and not self._load_error:
             self._saver.is_saved = False  # the next run needs the sequence number if its clock is behind
         self._events.layout = section.events
@@ -207,6 +210,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             if is_single and is_last_published(saved, self._counted_epoch, now.wall_ns, self._boot_id):
                 in_doubt = set(names)
                 self._register.resume(state for state in saved.alarms if state.name not in in_doubt)
+        self._renames = Renames()
         self._configure_receivers(section, saved, last)
         disabled = {name for name, device in section.points.devices.items() if not device.is_enabled}
         self._reported.set_disabled(disabled, now)
@@ -252,7 +256,7 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             before = self._owners.annotate(self._to_save(), is_complete=True)
         else:
             before = with_current_owners(saved, self._unsaved_sources, plan)
-        states, faults, changed = self._owners.reassign(before, plan, now.wall_ns)
+        states, faults, changed, self._renames = self._owners.reassign(before, plan, now.wall_ns)
         self._saver.is_saved &= not (before.alarms or before.kept)  # the owners may have changed
         if saved is None:
             states = {name: states[name] for name in changed if name in states}
@@ -271,7 +275,8 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         for state in saved:
             if self._register.find(state.name) is None and (reasons := listed_as(state)):
                 final = replace(state, is_active=False, value=None, changed_ns=now.wall_ns)
-                self._history.add(final, removed_while=reasons)
+                if state.name not in self._renames.old:
+                    self._history.add(final, removed_while=reasons)
                 self._events.add(self._register.final_state(state, now), state)
                 self._saver.is_saved = False
 
@@ -428,7 +433,10 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
             state.is_active and state.onset_sequence == state.sequence and state.onset_ns == state.changed_ns
         )
         is_event = (is_onset and state.sequence != before.sequence) or state.is_active is not before.is_active
-        if self._register.find(state.name) is None:
+        is_removed = self._register.find(state.name) is None
+        if state.name in (self._renames.old if is_removed else self._renames.new):
+            is_event = False
+        elif is_removed:
             self._history.add(state, removed_while=listed_as(before))
         elif is_event:
             self._history.add(state)

@@ -11,12 +11,13 @@ from gateway.api.management.wire import WireRequest
 from gateway.features.alarms.history_views import AlarmChangeView
 from gateway.features.alarms.operating.search import AlarmPage
 from gateway.features.alarms.payloads import AlarmView
-from gateway.features.alarms.routes.history_routes import AlarmHistoryView
+from gateway.features.alarms.routes.history_routes import AlarmHistoryView, FrequentAlarm
 from tests.console.console_in_memory import Answer, Gateway, console, send_request
 from tests.support.virtual_time import run
 
 NOW = datetime.fromtimestamp(1_700_000_000, UTC)  # the time of the in-memory gateway
 VERA = {"cookie": "gateway-session=of-vera"}
+FREQUENT = FrequentAlarm(name="link plc:down", text="check `host`", count=5)
 
 
 def alarm(name: str, *, hours: float) -> AlarmView:
@@ -43,7 +44,12 @@ def respond(request: WireRequest) -> Answer:
     if request.path == "/alarms/history":
         changes = tuple(raised(minutes=minutes) for minutes in (1, 9, 11, 12, 13))
         return 200, AlarmHistoryView(
-            hours=24, count=5, most_in_ten_minutes=4, last_ten_minutes=2, frequent=(), changes=changes
+            hours=24,
+            count=5,
+            most_in_ten_minutes=4,
+            last_ten_minutes=2,
+            frequent=(FREQUENT,),
+            changes=changes,
         )
     return 200, []
 
@@ -54,7 +60,7 @@ async def page(folder: Path, path: str) -> str:
     response = await send_request(app, "GET", path, **VERA)
     assert response.code == 200, response.body
     await asyncio.sleep(0)
-    return re.sub(r"\s+", " ", re.sub(r"<[^>]+>", " ", response.body.decode()))
+    return re.sub(r"\s+", " ", re.sub(r"<(?!gateway-advice)[^>]+>", " ", response.body.decode()))
 
 
 def test_alarms_active_for_over_a_day_are_marked_stale(tmp_path: Path) -> None:
@@ -67,6 +73,7 @@ def test_alarms_active_for_over_a_day_are_marked_stale(tmp_path: Path) -> None:
 
 def test_history_shows_ten_minute_rate_and_stale_count(tmp_path: Path) -> None:
     text = run(page(tmp_path, "/alarms/history"))
+    assert "link plc:down <gateway-advice>check `host`" in text
     assert "Last 10 minutes 2 " in text
     assert "Peak per 10 minutes 4 " in text
     assert "Stale (active over 24 h) 1 " in text

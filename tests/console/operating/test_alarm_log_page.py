@@ -140,10 +140,33 @@ def test_a_shift_with_the_keyboard_and_its_log(open_page, console, plant):
 
     viewer = open_page("vera", "alarms/history?source=oven/hatch")
     assert [event for event, _ in events(viewer)] == ["raised at open", "acknowledged by otto"]
+    table = console.client("vera").page("/api/v1/alarms/history.csv?source=oven/hatch").body
+    assert [row["value"] for row in csv.DictReader(table.decode("utf-8-sig").splitlines())] == ["open", ""]
+    viewer.set_viewport_size({"width": 375, "height": 750})
+    assert viewer.locator(".frequent-alarms tbody tr").bounding_box()["height"] < 50, "one line"
     viewer.goto("alarms/history?source=oven/sp&events=actions")
     assert events(viewer) == expected[1:-1]
     shown = viewer.goto("tags/oven/sp").text()
     assert all(text in shown for _, text in expected)
+
+
+def test_the_dialog_asks_again_if_a_colleague_has_acted(open_page, plant):
+    row = f"[data-alarm='{OPEN}']"
+    plant.setpoints[1, 120] = 1
+    page, colleague = open_page("otto", "alarms"), open_page("erik", "alarms")
+    for browser, action, why in ((page, "shelve", "Cleaning"), (colleague, "out-of-service", "Dismantled")):
+        browser.click(f"{row} [data-do=more]")
+        browser.select_option("#act [name=do]", action)
+        browser.fill("#act [name=why]", why)
+    colleague.click("#act button.main")
+    colleague.wait_for_selector(f"{row}.silenced")
+    page.click("#act button.main")
+    page.wait_for_selector("#act-fault:has-text('has changed in the meantime')")
+    shown = "out of service until further notice · last action by erik · erik: Dismantled"
+    assert page.inner_text("#act-state") == shown
+    page.click("#act button.main")
+    page.wait_for_selector(f"{row}:has-text('out of service until'):has-text('also shelved until')")
+    assert page.inner_text(f"{row} .comment") == "otto: Cleaning"
 
 
 def test_a_recipient_that_is_added_in_the_console_gets_a_test_and_an_alarm(open_page, plant, mailbox):

@@ -3,12 +3,14 @@
 import csv
 from datetime import UTC
 
+import msgspec
 import pytest
 
-from gateway.core.alarms import Fault
+from gateway.core.alarms import AlarmAction, Fault
 from gateway.core.errors import StorageError
 from gateway.features.alarms.history_views import history_table
-from gateway.features.alarms.payloads import alarm_view
+from gateway.features.alarms.operating.actions import Request
+from gateway.features.alarms.payloads import alarm_view, handling_version
 from gateway.features.alarms.saving.storage import AlarmStorage
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import SITE, AlarmRig, S, compile_config
@@ -49,6 +51,41 @@ def test_every_action_keeps_its_author_across_a_power_cut(tmp_path):
     run(main())
 
 
+@pytest.mark.parametrize("meanwhile", ["acknowledge", "comment", "shelve", "out-of-service", "chatter"])
+def test_an_action_is_rejected_if_a_colleague_has_acted_meanwhile(tmp_path, meanwhile):
+    async def main():
+        rig = await AlarmRig(FaultyFileSystem()).start(compile_config(tmp_path))
+
+        def version():
+            return handling_version(msgspec.to_builtins(alarm_view(rig.service.find(HIGH))))
+
+        async def act(action, by, shown):
+            request = Request(action=AlarmAction(action), by=by, comment="why", for_ns=S, if_match=shown)
+            return (await rig.service.actions.execute(request, [HIGH]))[HIGH]
+
+        rig.scan(level=95)
+        await act("comment", "ben", "")
+        if meanwhile in {"comment", "chatter"}:  # a new activation starts without a comment
+            rig.scan(level=50)
+            rig.scan(level=95)
+        shown = version()
+        if meanwhile == "chatter":
+            rig.scan(level=50)
+            rig.scan(level=96)
+        else:
+            assert await act(meanwhile, "ben", shown) == ""
+            before = rig.service.find(HIGH), await rig.service.history_since(0)
+            for action in AlarmAction:
+                assert await act(action, "anna", shown) == f"{HIGH} has changed in the meantime"
+            assert (rig.service.find(HIGH), await rig.service.history_since(0)) == before
+            shown = version()
+        assert await act("shelve", "anna", shown) == ""
+        notes = alarm_view(rig.service.find(HIGH)).notes()
+        assert ("also shelved until" in notes) is (meanwhile == "out-of-service")
+
+    run(main())
+
+
 def test_an_action_that_could_not_be_saved_is_no_event(tmp_path, monkeypatch):
     def fail(*_):
         raise StorageError("the disk is full")
@@ -76,7 +113,7 @@ def test_the_history_is_filtered_and_exported_in_order(tmp_path):
         await rig.seconds(1)
         rig.scan(level=50, door=True)
         log = await rig.service.history_since(0, source="tank/level")
-        rows = csv.DictReader(history_table(log, UTC).decode("utf-8-sig").splitlines())
+        rows = csv.DictReader(history_table(log, UTC, lambda _: {}).decode("utf-8-sig").splitlines())
         assert [(row["event"], row["by"], row["comment"], row["value"]) for row in rows] == [
             ("raised", "", "", "95"),
             ("commented", "anna", "'=1+1", ""),

@@ -1,4 +1,4 @@
-"""Receivers learn of alarms that were renamed while the gateway was stopped."""
+"""Receivers learn of alarms that were renamed, and the history follows them."""
 
 import json
 from pathlib import Path
@@ -55,5 +55,43 @@ def test_a_removal_reaches_only_the_rules_that_selected_the_old_name(tmp_path: P
         removal = json.loads(payload)
         assert (topic, removal["name"], removal["comment"]) == (b"level", "tank/level:high", REMOVED_COMMENT)
         assert "also_to" not in removal
+
+    run(main())
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_history_follows_renames_and_has_no_event_for_them(tmp_path: Path, restarts: bool) -> None:
+    def site(device: str, level: str, door: str) -> str:
+        text = SITE.replace("tank:", f"{device}:\n    uid: tank").replace("door:  {", "DOOR: {uid: door, ")
+        text = text.replace("level:\n        {", f"{level}:\n        {{uid: level, ")
+        return text.replace("DOOR", door) + PUBLISH
+
+    names = [("tank", "height", "door"), ("vat", "door", "level"), ("vat", "level", "door")]
+    sites = [compile_config(tmp_path, site(*each)) for each in names]
+
+    async def main() -> None:
+        rig = await AlarmRig(FaultyFileSystem()).start(compile_config(tmp_path))
+        rig.scan(level=95, door=True)
+        await rig.service.acknowledge("tank/level:high", by="anna")
+        comments = [""]
+        for compiled, (device, level, door) in zip(sites, names, strict=True):
+            await rig.seconds(1)
+            if restarts:
+                await rig.service.stop()
+                rig = AlarmRig(rig.disk)
+            await rig.start(compiled)
+            await rig.seconds(1)
+            name = f"{device}/{level}:high"
+            last = [event for event in await rig.sent() if event["name"] == name][-1]
+            assert last["state"] == "acknowledged"
+            await rig.service.comment(name, name, by="ben")
+            comments.append(name)
+            changes, actions = await rig.service.history_since(0, source=f"{device}/{level}")
+            assert [(change.name, change.value) for change in changes] == [(name, 95)]
+            assert sorted(action.comment for action in actions) == sorted(comments)
+            assert {action.name for action in actions} == {name}
+            changes, actions = await rig.service.history_since(0, source=f"{device}/{door}")
+            assert ([change.value for change in changes], actions) == ([True], [])
+            assert len((await rig.service.history_since(0)).changes) == 2
 
     run(main())

@@ -8,6 +8,8 @@ import msgspec
 
 from gateway.config.values import duration_text
 from gateway.core.alarms import AlarmAction, AlarmState
+from gateway.core.shown_state import is_outdated
+from gateway.features.alarms.payloads import alarm_view, handling_version
 
 COMMENT_CHARACTERS_MAX: Final = 1000
 
@@ -21,6 +23,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     for_ns: int = 0  # for SHELVE: the duration
     once: bool = False  # for SHELVE: also unshelve as soon as the alarm clears
     sequence: int | None = None  # sequence number of the alarm state that the operator saw
+    if_match: str = ""  # the `handling_version` that the operator saw
 
 
 def rejection_reason(request: Request, state: AlarmState, *, shelve_max_ns: int) -> str:
@@ -30,6 +33,10 @@ def rejection_reason(request: Request, state: AlarmState, *, shelve_max_ns: int)
         return f"a comment can have at most {COMMENT_CHARACTERS_MAX} characters, not {len(request.comment)}"
     if request.sequence is not None and state.onset_sequence > request.sequence:
         return f"{name} has become active again in the meantime"
+    if request.if_match and is_outdated(
+        request.if_match, handling_version(msgspec.structs.asdict(alarm_view(state)))
+    ):
+        return f"{name} has changed in the meantime"
     if action is AlarmAction.COMMENT:
         return "" if request.comment else "the comment is empty"
     if action is AlarmAction.SHELVE:

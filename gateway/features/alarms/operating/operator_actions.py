@@ -19,6 +19,7 @@ from gateway.features.alarms.evaluation.alarm import Alarm, ClockReading
 from gateway.features.alarms.evaluation.register import AlarmRegister
 from gateway.features.alarms.operating.actions import Request, rejection_reason, state_changes
 from gateway.features.alarms.saving.action_log import VERBS, AlarmAuditRecord
+from gateway.features.alarms.saving.log_names import LogNames
 from gateway.features.alarms.saving.storage import AlarmStorage, SavedAlarms
 from gateway.pipeline.translate.payload import rfc3339
 
@@ -50,6 +51,7 @@ class OperatorActions:
         self._saved: Final = saved
         self.write_lock: Final = asyncio.Lock()  # held while the alarms file is being written
         self.shelve_max_ns = 0
+        self.names = LogNames()
         # in a pair, receives each request with the resulting states
         self.share: Callable[[Request, Sequence[AlarmState]], Awaitable[None]] | None = None
 
@@ -77,7 +79,7 @@ class OperatorActions:
             now = self._now()
             new = state_changes(request, now.wall_ns)
             proposed = [self.register.propose_state(alarm, now, **new) for alarm, _ in accepted]
-            lines = [audit_record(request, state.name, now.wall_ns) for state in proposed]
+            lines = [audit_record(request, state.name, now.wall_ns, self.names) for state in proposed]
             try:
                 await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
             except StorageError as error:
@@ -119,7 +121,7 @@ class OperatorActions:
         if alarm.state is before:
             self.register.accept(state, now)
             return ""
-        seen = msgspec.structs.replace(request, sequence=before.sequence)
+        seen = msgspec.structs.replace(request, sequence=before.sequence, if_match="")
         reason = self.rejection_reason(seen, alarm)
         if not reason:
             self.register.accept(
@@ -128,7 +130,7 @@ class OperatorActions:
         return reason
 
 
-def audit_record(request: Request, name: str, wall_ns: int) -> AlarmAuditRecord:
+def audit_record(request: Request, name: str, wall_ns: int, names: LogNames) -> AlarmAuditRecord:
     """Return the record of a request that was applied to the alarm `name` at `wall_ns`."""
     is_shelve = request.action is AlarmAction.SHELVE
     return AlarmAuditRecord(
@@ -138,4 +140,5 @@ def audit_record(request: Request, name: str, wall_ns: int) -> AlarmAuditRecord:
         did=VERBS[request.action],
         comment=request.comment,
         until=(is_shelve and rfc3339(wall_ns + request.for_ns)) or "",
+        identity=names.identity(name),
     )

@@ -98,6 +98,7 @@ class AlarmViews:
             comment=request.why,
             for_ns=request.for_ns,
             sequence=request.sequence,
+            if_match=request.if_match,
         )
         try:
             names, unknown = self._resolve_names(action, request.names)

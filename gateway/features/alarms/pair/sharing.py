@@ -166,7 +166,7 @@ class SharedAlarms:
                     actions.update(alarm, effect)
                     has_changed = True
                 names = (action.alarm,) if action.logged is None else action.logged
-                lines += [audit_record(action.request, name, action.wall_ns) for name in names]
+                lines += [audit_record(action.request, name, action.wall_ns, actions.names) for name in names]
                 if len(done) % CHUNK == 0:
                     await asyncio.sleep(0)
             if has_changed or lines:

@@ -29,6 +29,7 @@ from gateway.api.ports import Ports
 from gateway.api.query_types import about
 from gateway.api.request import ApiError, Listener, Request, Response, json_response
 from gateway.api.route import Fallback, Route
+from gateway.config.resolve.field_points import FieldPoints
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
 from gateway.features.alarms.enabled import has_loss_alarm
@@ -80,6 +81,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         form, execute = request.form(), source(request).execute
         with bad_request():
             alarm_request = parse_request(form, who=request.caller.name)
+        alarm_request = msgspec.structs.replace(alarm_request, if_match=request.if_match)
         return future_from_callbacks(partial(execute, alarm_request))
 
     def explain(request: Request) -> ApiError:
@@ -89,10 +91,15 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             else list_fallback_error(request, PATH)
         )
 
+    def labels(source: str) -> dict[int, str]:
+        tag = FieldPoints(ports.site()).tag(source)
+        return {} if tag is None else dict(tag.point.labels or tag.point.states)
+
     others = AlarmRoutes(
         alarms=partial(configured_service, ports, "alarms", _AlarmService),
         notifying=partial(ports.service, Notifier, running_only=False),
         clock=ports.clock,
+        labels=labels,
         zone=lambda: ports.site().time_zone or machine_zone(),
     )
     lists = AlarmListRoutes(

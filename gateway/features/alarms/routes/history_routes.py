@@ -16,7 +16,13 @@ from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.role import Role
-from gateway.features.alarms.history_views import EVENTS_MAX, AlarmChangeView, change_view, history_table
+from gateway.features.alarms.history_views import (
+    EVENTS_MAX,
+    AlarmChangeView,
+    Labels,
+    change_view,
+    history_table,
+)
 from gateway.features.alarms.payloads import AlarmCounts, NotificationWarnings, RecipientStatus
 from gateway.features.alarms.saving.action_log import LoggedAction
 from gateway.features.alarms.saving.history import AlarmLog
@@ -98,9 +104,11 @@ class AlarmRoutes:
         notifying: Callable[[], Notifier | None],
         clock: Clock,
         zone: Callable[[], str],
+        labels: Labels,
     ) -> None:
-        """`zone` returns the time zone for the CSV export."""
+        """`zone` and `labels` return the time zone and the labels of states for the CSV export."""
         self._zone: Final = zone
+        self._labels: Final = labels
         self._alarms: Final = alarms
         self._notifying: Final = notifying
         self._clock: Final = clock
@@ -177,7 +185,7 @@ class AlarmRoutes:
 
     async def _table(self, request: Request) -> Response:
         log = await self._read(request.fields(_Asked))
-        table = await asyncio.to_thread(history_table, log, ZoneInfo(self._zone()))
+        table = await asyncio.to_thread(history_table, log, ZoneInfo(self._zone()), self._labels)
         headers = (("Content-Disposition", 'attachment; filename="alarm-history.csv"'),)
         return Response(200, table, "text/csv; charset=utf-8", headers)
 

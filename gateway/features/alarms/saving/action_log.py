@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Final
 
 import msgspec
 
 from gateway.core.alarms import AlarmAction
+from gateway.features.alarms.saving.log_names import LogNames
 
 STEM: Final = "alarms"
 VERBS: Final = {
@@ -31,6 +32,7 @@ class AlarmAuditRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     did: str
     comment: str = ""
     until: str = ""  # end of shelving
+    identity: str = ""  # see `LogNames`
 
     def revocation(self) -> AlarmAuditRecord:
         """Return the record that follows this one if the action did not take effect."""
@@ -48,17 +50,7 @@ class LoggedAction(msgspec.Struct, frozen=True, kw_only=True):
     until: str = ""  # end of shelving
 
 
-def lines_about(files: Iterable[bytes], source: str) -> Iterator[bytes]:
-    """Yield the lines of `Series.contents`, newest first. With a `source`, only those of its alarms."""
-    # A quote in a text is escaped, so only a field can match.
-    prefix = msgspec.json.encode(f"{source}:")[:-1]
-    markers = (b'"name":' + prefix, b'"alarm":' + prefix) if source else (b"",)
-    for data in files:
-        for marker in filter(data.__contains__, markers):
-            yield from (line for line in reversed(data.split(b"\n")[:-1]) if marker in line)
-
-
-def logged_actions(lines: Iterable[bytes], since_ms: int) -> list[LoggedAction]:
+def logged_actions(lines: Iterable[bytes], since_ms: int, names: LogNames) -> list[LoggedAction]:
     """Return the actions that took effect, oldest first. `lines` are newest first.
 
     The actions of a pair's other gateway can arrive late, and again after a crash.
@@ -81,7 +73,7 @@ def logged_actions(lines: Iterable[bytes], since_ms: int) -> list[LoggedAction]:
         else:
             action = LoggedAction(
                 time_ms=time_ms,
-                name=record.alarm,
+                name=names.current(record.alarm, record.identity),
                 did=record.did,
                 by=record.by,
                 comment=record.comment,

@@ -16,7 +16,8 @@ from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.errors import StorageError
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
-from gateway.features.alarms.saving.action_log import STEM, LoggedAction, lines_about, logged_actions
+from gateway.features.alarms.saving.action_log import STEM, LoggedAction, logged_actions
+from gateway.features.alarms.saving.log_names import LogNames
 
 _log = logging.getLogger("gateway.alarms")
 
@@ -41,6 +42,7 @@ class AlarmChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     value: AlarmValue = None
     unit: str = ""
     removed_while: str = ""  # the last state of an alarm that was removed from the configuration
+    identity: str = ""  # see `LogNames`
 
 
 class AlarmLog(NamedTuple):
@@ -61,6 +63,7 @@ class AlarmHistory:
         self._dropped = 0
         self._series: Final = Series(filesystem, state / "audit", "alarm-history")
         self._audit: Final = Series(filesystem, state / "audit", STEM)  # only read
+        self.names = LogNames()
 
     def add(self, state: AlarmState, *, removed_while: str = "") -> None:
         """Queue a record for an alarm that has been raised, has cleared or has been removed."""
@@ -77,6 +80,7 @@ class AlarmHistory:
                 value=state.value,
                 unit=state.unit,
                 removed_while=removed_while,
+                identity=self.names.identity(state.name),
             )
         )
 
@@ -99,14 +103,18 @@ class AlarmHistory:
             _log.warning("cannot write alarm changes to the alarm history", extra={"reason": str(error)})
 
     def read(self, since_ms: int, source: str = "", newest: int | None = None) -> AlarmLog:
-        """Return the events since `since_ms`. Blocks. Raises `StorageError`.
+        """Return the events since `since_ms`, under their present names. Blocks. Raises `StorageError`.
 
         With a `source`, only those of its alarms. `newest` limits the number of changes and of actions.
         """
         self.write()
-        changes = islice(_changes(lines_about(self._series.contents(), source), since_ms), newest)
-        actions = logged_actions(lines_about(self._audit.contents(), source), since_ms)
-        return AlarmLog(list(changes)[::-1], actions if newest is None else actions[-newest:])
+        names, prefix = self.names, f"{source}:" if source else ""
+        changes = _changes(names.lines_about(self._series.contents(), source), since_ms, names)
+        actions = logged_actions(names.lines_about(self._audit.contents(), source), since_ms, names)
+        return AlarmLog(
+            list(islice((change for change in changes if change.name.startswith(prefix)), newest))[::-1],
+            [action for action in actions if action.name.startswith(prefix)][-(newest or 0) :],
+        )
 
     def level(self) -> QueueLevel:
         """Return the queue's depth, limit and drop count."""
@@ -118,7 +126,7 @@ class AlarmHistory:
         self._series.close()
 
 
-def _changes(lines: Iterable[bytes], since_ms: int) -> Iterator[AlarmChange]:
+def _changes(lines: Iterable[bytes], since_ms: int, names: LogNames) -> Iterator[AlarmChange]:
     decode = msgspec.json.Decoder(AlarmChange).decode
     for line in lines:
         try:
@@ -126,4 +134,4 @@ def _changes(lines: Iterable[bytes], since_ms: int) -> Iterator[AlarmChange]:
         except msgspec.MsgspecError:  # truncated by a power cut
             continue
         if change.time_ms >= since_ms:
-            yield change
+            yield msgspec.structs.replace(change, name=names.current(change.name, change.identity))

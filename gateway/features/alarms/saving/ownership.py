@@ -29,12 +29,20 @@ _IN_SERVICE: Final[Mapping[str, Any]] = {
 }
 
 
+class Renames(NamedTuple):
+    """The names of the listed alarms that only get another name. That is no event in the history."""
+
+    old: Collection[str] = ()
+    new: Collection[str] = ()
+
+
 class Reassignment(NamedTuple):
     """The alarm list under the names of a new configuration."""
 
     states: dict[str, AlarmState]
     faults: list[SavedFault]
     changed: list[str]  # the alarms whose state has left or arrived
+    renames: Renames
 
 
 class AlarmOwners:
@@ -87,7 +95,8 @@ class AlarmOwners:
             self._ownerless.report("alarm states", identities, self._discard)
         before, states = {state.name: state for state in saved.alarms}, assignment.states
         changed = [name for name in before | states if before.get(name) != states.get(name)]
-        return Reassignment(states, assignment.faults, changed)
+        renamed = assignment.renamed
+        return Reassignment(states, assignment.faults, changed, Renames(set(renamed), set(renamed.values())))
 
     def _owned(self) -> set[str]:
         plan = self._plan
@@ -115,6 +124,7 @@ class _Assignment:
         self.states: Final[dict[str, AlarmState]] = {}
         self.faults: Final[list[SavedFault]] = []
         self.kept: Final[list[KeptAlarm]] = []
+        self.renamed: Final[dict[str, str]] = {}
 
     def add_listed(self, item: KeptAlarm) -> None:
         plan, owner, name = self._plan, item.owner, item.state.source
@@ -135,7 +145,9 @@ class _Assignment:
             if item.state.is_retained:
                 self._put(item, _unacknowledged(replace(item.state, source=source, **_IN_SERVICE)))
         else:
-            self._put(item, replace(item.state, source=source))
+            self._put(item, state := replace(item.state, source=source))
+            if source != name:
+                self.renamed[item.state.name] = state.name
 
     def add_kept(self, item: KeptAlarm, *, is_recent: bool) -> None:
         """Return a state to its owner. An acknowledgement that is not recent may be of another occurrence."""

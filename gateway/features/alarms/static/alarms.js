@@ -1,23 +1,26 @@
 // The alarm pages: acknowledging, shelving, comments and test notifications.
 
-import { api, guard, onLive } from "./console.js";
+import { api, base, formatTimes, guard, onLive } from "./console.js";
 import { element } from "./elements.js";
 
 const MESSAGE_MS = 15000;
 
 const dialog = document.getElementById("act");
 const form = dialog?.querySelector("form");
-let chosen; // { name, sequence } of the alarm in the dialog
+let chosen; // { name, sequence, version } of the alarm in the dialog
 
 const FAILURES = { unshelve: "Cannot unshelve", "out-of-service": "Cannot remove from service", "in-service": "Cannot return to service" };
 
-const alarmOf = (row) => ({ name: row.dataset.alarm, sequence: Number(row.dataset.sequence) });
+const alarmOf = (row) => ({ name: row.dataset.alarm, sequence: Number(row.dataset.sequence), version: row.dataset.version });
 const refresh = () => document.body.dispatchEvent(new Event("alarms"));
 
-/** Applies an action and returns the error, if any. The gateway does not acknowledge or confirm an alarm that was raised again since it was shown. */
-async function act({ name, sequence }, request) {
+/**
+ * Applies an action and returns the error, if any. The gateway rejects it if someone has acted on the alarm since it was shown,
+ * and does not acknowledge or confirm one that was raised again.
+ */
+async function act({ name, sequence, version }, request) {
   try {
-    await api("PUT", "alarms", { ...request, name: [name], ...(["acknowledge", "confirm"].includes(request.do) ? { sequence } : {}) });
+    await api("PUT", "alarms", { ...request, name: [name], ...(["acknowledge", "confirm"].includes(request.do) ? { sequence } : {}) }, { version });
     return "";
   } catch (error) {
     return `${FAILURES[request.do] ?? `Cannot ${request.do}`}: ${error.message}.`;
@@ -48,24 +51,42 @@ async function acknowledgeAll(button) {
   refresh();
 }
 
+/** Shows the state of a row in the dialog, whose action then rests on it. */
+function showInDialog(row) {
+  chosen = alarmOf(row);
+  document.getElementById("act-state").textContent = [...row.querySelectorAll("[data-handling]")].map((fact) => fact.textContent).join(" · ");
+  for (const option of form.elements.do.options) option.disabled = ["acknowledge", "confirm"].includes(option.value) && option.value !== row.dataset.next;
+}
+
+/** Shows the alarm of a rejected dialog as it is now, and keeps the user's input. The list's filter may no longer include it. */
+async function showCurrent() {
+  const { name } = chosen;
+  const response = await fetch(new URL(`alarms?${new URLSearchParams({ state: "all", text: name.slice(-200) })}`, base)).catch(() => null);
+  if (!response?.ok) return; // the version is unchanged, so a repetition is rejected too
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (chosen.name !== name) return;
+  const row = page.querySelector(`[data-alarm="${CSS.escape(name)}"]`);
+  formatTimes(page);
+  if (row) showInDialog(row);
+  else document.getElementById("act-state").textContent = "no longer in the alarm list";
+}
+
 document.addEventListener("click", async ({ target }) => {
   if (target.ariaDisabled) return; // until the list is reloaded; `disabled` would lose the keyboard focus
   if (target.id === "acknowledge-all") acknowledgeAll(target);
   const button = target.closest("[data-do]");
   if (!button) return;
-  const alarm = alarmOf(button.closest(".alarm"));
+  const row = button.closest(".alarm");
   if (button.dataset.do !== "more") {
     button.ariaDisabled = "true";
-    showMessage(await act(alarm, { do: button.dataset.do }));
+    showMessage(await act(alarmOf(row), { do: button.dataset.do }));
     return;
   }
-  chosen = alarm;
+  showInDialog(row);
   document.getElementById("act-title").textContent = chosen.name;
   document.getElementById("act-fault").hidden = true;
   form.reset();
-  const { next } = button.closest(".alarm").dataset;
-  for (const option of form.elements.do.options) option.disabled = ["acknowledge", "confirm"].includes(option.value) && option.value !== next;
-  form.elements.do.value = next === "acknowledge" ? next : "comment";
+  form.elements.do.value = row.dataset.next === "acknowledge" ? "acknowledge" : "comment";
   updateFields();
   dialog.showModal();
 });
@@ -88,6 +109,7 @@ form?.addEventListener("submit", async (event) => {
   if (form.elements.why.value.trim()) request.why = form.elements.why.value.trim();
   if (request.do === "shelve") request.for = form.elements.for.value;
   const error = await act(chosen, request);
+  if (error) await showCurrent();
   const errorNotice = document.getElementById("act-fault");
   errorNotice.textContent = error;
   errorNotice.hidden = !error;

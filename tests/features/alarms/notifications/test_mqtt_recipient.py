@@ -116,7 +116,11 @@ def test_send_test_in_the_console_reports_the_outcome(tmp_path: Path) -> None:
         await plant.service.start(site(tmp_path))
         router = Router(
             AlarmRoutes(
-                alarms=lambda: None, notifying=lambda: plant.service, clock=SystemClock(), zone=lambda: "UTC"
+                alarms=lambda: None,
+                notifying=lambda: plant.service,
+                clock=SystemClock(),
+                zone=lambda: "UTC",
+                labels=lambda _: {},
             ).routes()
         )
 

@@ -28,7 +28,11 @@ class Counts:
 
 def get(path: str, caller: Caller, alarms: Counts | None) -> tuple[int, Any]:
     routes = AlarmRoutes(
-        alarms=lambda: alarms, notifying=lambda: None, clock=SystemClock(), zone=lambda: "UTC"
+        alarms=lambda: alarms,
+        notifying=lambda: None,
+        clock=SystemClock(),
+        zone=lambda: "UTC",
+        labels=lambda _: {},
     ).routes()
     response = asyncio.run(Router(routes).respond(Request(caller=caller, method="GET", path=path)))
     return response.code, json.loads(response.body)
