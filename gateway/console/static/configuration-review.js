@@ -1,5 +1,6 @@
 // The dialog "Review and apply": the effect of a draft, its diff, and the Apply button. The draft bar and the editor share it.
 
+import { adviceNodes } from "./advice.js";
 import { applyChange } from "./configuration-change.js";
 import { api, base } from "./console.js";
 import { button, openDialog, useStyles } from "./dialogs.js";
@@ -39,7 +40,7 @@ function consequence(entry) {
   const { subject, summary, items = [], remedy } = entry;
   return element("div", { className: `notice consequence ${isBlocking(entry) ? "bad" : "uncertain"}` }, element("div", {},
     element("strong", {}, isBlocking(entry) ? `${subject}: this change cannot be applied` : subject),
-    element("p", {}, richText(summary)), itemList(items), remedy ? element("p", {}, richText(remedy)) : null));
+    element("p", {}, richText(summary)), itemList(items), remedy ? element("p", {}, adviceNodes(remedy)) : null));
 }
 
 function note({ summary, items = [], remedy = "" }) {
@@ -77,12 +78,21 @@ function conflictNotice(files) {
       element("a", { href: editorUrl({ file: files[0] }) }, "Compare the versions in the editor")));
 }
 
+function optionFields() {
+  return {
+    reason: element("input", { name: "why", maxlength: "500", autocomplete: "off" }),
+    timeout: element("select", { name: "within" }, TIMEOUTS.map(([seconds, text]) => element("option", { value: String(seconds) }, text))),
+    automatic: element("input", { type: "checkbox", name: "automatic", checked: true }),
+  };
+}
+
 /**
- * Shows the changes and applies them if the user agrees. `load()` returns { files, basis, secretsOf, conflicts }.
- * Calls `applied(change)` afterwards, and `edited()` when an answer has changed the draft.
+ * Shows the changes and applies them if the user agrees. `load()` returns { files, basis, version, secretsOf, conflicts }.
+ * Calls `applied(change)` afterwards, and `edited()` when an answer or another tab has changed the draft.
  * Without `onConflict`, a conflict with another user's change is shown with a link to the editor.
+ * `rejected` has the fields of a review that was outdated, and which this one replaces.
  */
-export async function reviewAndApply(load, applied, edited, onConflict = null) {
+export async function reviewAndApply(load, applied, edited, onConflict = null, rejected = null) {
   await useStyles("draft.css");
   const dialog = openDialog("review-dialog", "Review changes", element("p", { className: "hint" }, "Checking …"));
   const close = () => dialog.close();
@@ -99,18 +109,25 @@ export async function reviewAndApply(load, applied, edited, onConflict = null) {
     dialog.fill("Cannot apply the configuration", element("p", { className: "notice bad" }, richText(error.message)), element("div", { className: "actions" }, button("Close", close)));
     return;
   }
-  const { files, basis, secretsOf = null } = draft;
+  const { files, basis, version, secretsOf = null } = draft;
   const { secrets = [] } = diff;
-  const reason = element("input", { name: "why", maxlength: "500", autocomplete: "off" });
-  const timeout = element("select", { name: "within" }, TIMEOUTS.map(([seconds, text]) => element("option", { value: String(seconds) }, text)));
-  const automatic = element("input", { type: "checkbox", name: "automatic", checked: true });
+  const { reason, timeout, automatic } = rejected ?? optionFields();
+  const reviewAgain = async (fields = null) => {
+    close();
+    await edited();
+    await reviewAndApply(load, applied, edited, onConflict, fields);
+  };
   const failure = element("p", { className: "notice bad", role: "alert", hidden: true });
   const apply = button(diff.effect?.at_next_start.length ? "Apply and restart" : "Apply", async () => {
     apply.disabled = true;
     let change;
     try {
-      change = await applyChange({ files, based_on: basis, secrets_of: secretsOf, why: reason.value.trim(), confirm_s: Number(timeout.value) }, automatic.checked);
+      change = await applyChange({ files, based_on: basis, draft_version: version, secrets_of: secretsOf, why: reason.value.trim(), confirm_s: Number(timeout.value) }, automatic.checked);
     } catch (error) {
+      if (error.problem?.field === "draft_version") {
+        await reviewAgain({ reason, timeout, automatic });
+        return;
+      }
       apply.disabled = false;
       failure.hidden = false;
       failure.replaceChildren(error.message, ...(error.problem?.conflicts ? [". ", element("a", { href: editorUrl() }, "Compare the versions in the editor")] : []));
@@ -125,13 +142,12 @@ export async function reviewAndApply(load, applied, edited, onConflict = null) {
   }, "main");
   const answer = async (uids) => {
     await api("POST", "config/edits", { answer: uids, effect: false });
-    close();
-    await edited();
-    await reviewAndApply(load, applied, edited, onConflict);
+    await reviewAgain();
   };
   const [fault] = diff.faults;
   apply.disabled = Boolean(fault || diff.effect?.plan?.some(isBlocking));
   dialog.fill("Review changes",
+    rejected && element("p", { className: "notice bad", role: "alert" }, "Your draft has changed meanwhile, so nothing was applied. These are its changes now."),
     fault ? element("p", { className: "notice bad" }, "The configuration has errors. The first is: ", element("a", { href: editorUrl(fault) }, richText(fault.text))) : effects(diff.effect, answer),
     ...diff.overwritten.map((text) => element("p", { className: "notice uncertain" }, element("span", {}, "File ", richText(text)))),
     warnings(diff.warnings),
@@ -143,5 +159,5 @@ export async function reviewAndApply(load, applied, edited, onConflict = null) {
       element("label", {}, "Roll back unless confirmed within", timeout),
       element("label", { className: "check" }, automatic, "Confirm automatically if nothing is worse than before")),
     failure, element("div", { className: "dialog-actions" }, button("Cancel", close), apply));
-  if (!apply.disabled) apply.focus({ preventScroll: true });
+  if (!apply.disabled && !rejected) apply.focus({ preventScroll: true });
 }

@@ -335,8 +335,15 @@ review.onclick = async () => {
     await poll();
     if (current) await open(current);
   };
-  const showAnswer = async () => reopen((await api("GET", "config/draft")).files, secretsOf);
-  await reviewAndApply(() => ({ files: changes(), basis: basis(), secretsOf }), showResult, showAnswer, showResult);
+  const showEdits = async () => {
+    await reloadDraft();
+    draftChannel.postMessage("saved");
+  };
+  const loadDraft = async () => {
+    const shown = { files: changes(), basis: basis(), secretsOf };
+    return { ...shown, version: (await api("GET", "config")).draft_version };
+  };
+  await reviewAndApply(loadDraft, showResult, showEdits, showResult);
 };
 
 /** Loads texts into the editor as a draft, without applying them. */

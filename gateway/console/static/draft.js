@@ -23,6 +23,7 @@ let change = null; // the change that is pending confirmation
 let outcome = null; // { state, level, text } of the user's last change, until it is dismissed
 let rollback = null; // the last rollback, if it was of this user's change
 let failure = ""; // why the last button failed
+let shown = {}; // { version, count } of the draft in the bar
 let polls = 0;
 let timer;
 
@@ -61,8 +62,9 @@ export async function refreshDraft() {
 export function review() {
   return reviewAndApply(async () => {
     const { conflicts } = await api("POST", "config/edits", { operations: [], effect: false }); // merges what has changed on disk since the draft was started
+    const { draft_version: version } = await api("GET", "config"); // read first, so that it is never newer than the files
     const { files, based_on: basis } = await api("GET", "config/draft");
-    return { files, basis, conflicts };
+    return { files, basis, version, conflicts };
   }, async (applied) => {
     if (applied) sessionStorage.setItem(WATCHED, applied.applied_ms);
     draftChannel.postMessage("applied");
@@ -71,9 +73,17 @@ export function review() {
   }, refreshDraft);
 }
 
-async function discard() {
-  const text = "Your changes are lost. The running configuration stays as it is.";
-  if (await ask({ title: "Discard the draft?", text, label: "Discard", act: () => api("DELETE", "config/draft") })) await refreshDraft();
+async function discard(preface = "") {
+  const { version } = shown;
+  const text = `${preface}Your changes are lost. The running configuration stays as it is.`;
+  let isOutdated = false;
+  const act = () => api("DELETE", "config/draft", undefined, { version }).catch((error) => {
+    if (error.status !== 409) throw error;
+    isOutdated = true;
+  });
+  if (!await ask({ title: "Discard the draft?", text, label: "Discard", act })) return;
+  await refreshDraft();
+  if (isOutdated && shown.count) await discard(`Your draft has changed meanwhile, so nothing was discarded. It now has ${shown.count}. `);
 }
 
 async function poll() {
@@ -86,13 +96,13 @@ async function poll() {
     if (number !== polls) return;
     noteChange(view);
     if (change) showPending();
-    else showDraft(summary);
+    else showDraft(summary, view.draft_version);
     await confirmIfHealthy(change);
   } catch (error) {
     if (number !== polls) return;
     // Without a pending change, the banner "Not live" already reports an outage.
     if (change) show("unreachable", "uncertain", outageText(change, error));
-    else if (error.status !== 0 && error.status !== 503) show("failed", "bad", `Your draft cannot be read: ${error.message}.`, [["Discard", discard]]);
+    else if (error.status !== 0 && error.status !== 503) showUnreadable(error);
     timer = setTimeout(poll, RETRY_MS);
     return;
   }
@@ -139,10 +149,16 @@ function showPending() {
   show("pending", isCalm ? "" : "uncertain", pendingText(change) + failure, pendingActions(change).map(([label, work]) => [label, run(work)]));
 }
 
-function showDraft(summary) {
-  const buttons = summary ? [["Review and apply", review, "draft-review"], ["Discard", discard]] : [];
+function showUnreadable(error) {
+  shown = {};
+  show("failed", "bad", `Your draft cannot be read: ${error.message}.`, [["Discard", () => discard()]]);
+}
+
+function showDraft(summary, version) {
+  const buttons = summary ? [["Review and apply", review, "draft-review"], ["Discard", () => discard()]] : [];
   const total = summary && (summary.total || summary.files.length || summary.secrets.length); // a comment or a password changes no entry
   const count = summary && `${total.toLocaleString("en")} ${total === 1 ? "change" : "changes"}`;
+  shown = { version, count };
   if (outcome) show(outcome.state, outcome.level, `${outcome.text}${summary ? " Your changes are still in the draft." : ""}`, summary ? buttons : [["Close", dismiss]]);
   else if (summary) showUnapplied(`${count} not applied yet`, summary, buttons);
   else show("none", "", "");

@@ -63,11 +63,11 @@ class DraftRig:
         return dry_run_config(self.home, instead, state=self.state).relative_to(self.home)
 
     async def send(self, route: str, body=None, *, role=Role.ENGINEER, user="erik", **query):
-        method, path = route.split()
+        method, _, path = route.partition(" ")
         request = Request(
             caller=Caller(name=user, role=role),
             method=method,
-            path=f"/config/{path}",
+            path=f"/config/{path}".removesuffix("/"),
             query=urlencode(query),
             body=body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode(),
             connected_ns=1 << 62,

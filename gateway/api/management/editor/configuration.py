@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -49,6 +49,7 @@ from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult
 
 CHECKS_MAX: Final = 3  # maximum queued checks; beyond that, the page retries
 _ANOTHER_CHANGE: Final = "another change is now pending confirmation"
+_DRAFT_CHANGED: Final = "your draft has changed meanwhile"
 CLOSE: Final = (("Connection", "close"),)
 """Closes the connection after a response, because a configuration must be confirmed over a new connection."""
 _Handler: TypeAlias = Callable[[Request], Awaitable[Response]]
@@ -212,13 +213,15 @@ class ConfigurationResource:
                 # the revision is only needed to merge concurrent edits
                 with contextlib.suppress(StorageError):
                     files.record_external_change(current, now_ms)
+            draft_version = self._drafts.version(request.caller.name)
             return ConfigurationView(
                 files=tuple(files.list_entries(current)),
                 digest=digest_of_all(current),
                 read_only=files.read_only(),
                 change=change,
                 reverted=self._changes.last_rollback(),
-                has_draft=self._drafts.read(request.caller.name) is not None,
+                has_draft=bool(draft_version),
+                draft_version=draft_version,
             )
 
         view = await self._worker.run(build_view)
@@ -348,17 +351,29 @@ class ConfigurationResource:
         reason = body.why[:500] or ("" if body.revision is None else f"restore revision {body.revision}")
         names = ", ".join([*proposed, *[f"secret {Path(path).name}" for path in secrets]])
         target = ": ".join(filter(None, (names, reason, summary)))
-        await self._log.change(request.caller, "apply-configuration", target)
-        await self._changes.begin(
-            proposed,
-            by=by,
-            why=reason,
-            confirm_s=body.confirm_s,
-            secrets=secrets,
-            restart_for=() if dry_run.effect is None else dry_run.effect.at_next_start,
-        )
+        async with self._unchanged_draft(by, body.draft_version):
+            await self._log.change(request.caller, "apply-configuration", target)
+            await self._changes.begin(
+                proposed,
+                by=by,
+                why=reason,
+                confirm_s=body.confirm_s,
+                secrets=secrets,
+                restart_for=() if dry_run.effect is None else dry_run.effect.at_next_start,
+            )
         view = self._changes.view()
         return Response(202, msgspec.json.encode(view), headers=CLOSE)
+
+    @contextlib.asynccontextmanager
+    async def _unchanged_draft(self, user: str, version: str | None) -> AsyncIterator[None]:
+        """Require the draft to have this version, and keep forms from editing it meanwhile."""
+        if version is None:
+            yield
+            return
+        async with self.editor.exclusive():
+            if await self._worker.run(lambda: self._drafts.version(user)) != version:
+                raise ApiError(409, f"{_DRAFT_CHANGED}, so nothing was applied", field="draft_version")
+            yield
 
     async def _change(self, _request: Request) -> Response:
         return json_response(self._changes.view())
@@ -446,7 +461,12 @@ class ConfigurationResource:
         return Response(204, b"")
 
     async def _discard_draft(self, request: Request) -> Response:
-        await self._worker.run(lambda: self._drafts.discard(request.caller.name))
+        def discard() -> None:
+            if request.if_match:  # an unreadable draft can be discarded without it
+                request.require_version(self._drafts.version(request.caller.name), _DRAFT_CHANGED)
+            self._drafts.discard(request.caller.name)
+
+        await self._worker.run(discard)
         return Response(204, b"")
 
 

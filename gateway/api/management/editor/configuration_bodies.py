@@ -30,6 +30,7 @@ class NewConfiguration(msgspec.Struct, frozen=True, kw_only=True):
     secrets_of: int | None = None  # in addition to `files`: restore the secrets of this revision
     why: str = ""
     confirm_s: int = CONFIRM_S
+    draft_version: str | None = None  # of the draft that was reviewed; a confirmation discards the draft
 
 
 class Confirmation(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +49,7 @@ class ConfigurationView(msgspec.Struct, frozen=True, kw_only=True):
     change: ChangeView | None  # the change that is pending confirmation
     reverted: Reverted | None  # the last rollback
     has_draft: bool
+    draft_version: str  # changes with each edit of the draft
 
 
 class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):

@@ -15,6 +15,7 @@ import msgspec
 from gateway.api.management.editor.configuration_texts import digest_of
 from gateway.config.credentials import SCHEME
 from gateway.core.errors import StorageError
+from gateway.core.shown_state import state_version
 from gateway.disk.atomic_file import AtomicFile, CorruptFileError
 from gateway.disk.filesystem import FileSystem
 
@@ -79,6 +80,16 @@ class Drafts:
             return Draft(files={}, based_on={}, secrets=names) if names else None
         return msgspec.structs.replace(msgspec.json.decode(data, type=Draft), secrets=names)
 
+    def version(self, user: str) -> str:
+        """Return a text that changes with each edit of the user's draft, or "" if there is none."""
+        if (draft := self.read(user)) is None:
+            return ""
+        typed_ns = 0  # a digest of the secrets would allow guessing them
+        if draft.secrets:
+            with contextlib.suppress(FileNotFoundError):  # a confirmation is discarding the draft
+                typed_ns = self._secrets_file(user).path.stat().st_mtime_ns
+        return state_version(sorted(draft.files.items()), typed_ns)
+
     def save(self, user: str, draft: Draft) -> None:
         """Replace the files of the user's draft. Its secrets stay."""
         if not draft.files:
@@ -99,6 +110,8 @@ class Drafts:
     def save_secrets(self, user: str, secrets: DraftSecrets) -> None:
         """Replace the secrets of the user's draft."""
         file = self._secrets_file(user)
+        if secrets == self.secrets(user):  # the file's time is part of the version
+            return
         if secrets == DraftSecrets():
             file.path.unlink(missing_ok=True)
             return

@@ -150,7 +150,7 @@ class DraftEditor:
 
         A function computes the operations from the draft, in the worker thread.
         """
-        async with self._exclusive():
+        async with self.exclusive():
             if callable(operations):
                 proposal = await self._run(lambda: self._propose(caller, operations, secrets or {}))
             else:
@@ -176,7 +176,8 @@ class DraftEditor:
         )
 
     @contextlib.asynccontextmanager
-    async def _exclusive(self) -> AsyncIterator[None]:
+    async def exclusive(self) -> AsyncIterator[None]:
+        """Make other edits wait. It fails while a change is pending."""
         if self._edits >= EDITS_MAX:
             raise ApiError(503, "too many edits are in progress", headers=(("Retry-After", "2"),))
         self._edits += 1

@@ -32,6 +32,26 @@ def rig(tmp_path):
     rig.close()
 
 
+def test_a_draft_is_not_applied_with_the_version_before_an_edit(rig):
+    def version():
+        return rig.request("GET")[1]["draft_version"]
+
+    def apply(draft, reviewed):
+        body = {"files": draft["files"], "based_on": draft["based_on"], "draft_version": reviewed}
+        return rig.request("POST apply", body)
+
+    rig.edit(op("add", "uplinks.cloud", BROKER), secrets={"pw": PASSWORD})
+    for operations, secrets in ([op("set", "devices.oven.unit", 2)], {}), ([], {"pw": "another"}):
+        reviewed, draft = version(), rig.request("GET draft")[1]
+        assert rig.edit(*operations, secrets=secrets)[0] == 200
+        code, problem = apply(draft, reviewed)
+        assert (code, problem["field"], rig.main.read_text()) == (409, "draft_version", SITE)
+    reviewed = version()
+    rig.edit()  # another tab only opens the review
+    assert apply(rig.request("GET draft")[1], reviewed)[0] == 202
+    assert "unit: 2" in rig.main.read_text()
+
+
 def test_edits_collect_in_the_draft_until_they_are_applied(rig):
     assert rig.edit(op("set", "devices.oven.tags.heat.unit", "K"))[0] == 200
     code, body = rig.edit(op("add", "links.bus", {"driver": "modbus", "host": "10.0.0.6"}))
