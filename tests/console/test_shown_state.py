@@ -119,6 +119,23 @@ def test_only_the_counted_documents_are_discarded_and_each_is_audited(console, o
         )
 
 
+def test_discard_says_so_if_its_documents_were_resent_and_have_failed_again(console, open_page):
+    otto = console.client("otto")
+    add_documents(console, 1)
+    skip_next(otto)
+    count = queue_of(otto)["refused"]
+    page = open_button(open_page("erik", "documents"), f"Discard {count} dead-lettered")
+    assert otto("PUT", "documents/queues/away", {"do": "retry"}).json["documents"] == count
+    for _ in range(queue_of(otto)["waiting"]):
+        skip_next(otto)
+    refused = queue_of(otto)["refused"]
+    asked_again(page, "resent or discarded meanwhile")
+    assert queue_of(otto)["refused"] == refused
+    assert f"Discard {refused} dead-lettered" in page.inner_text(DIALOG)
+    confirm(page)
+    assert queue_of(otto)["refused"] == 0
+
+
 def test_only_the_counted_documents_are_resent(console, open_page):
     otto = console.client("otto")
     add_documents(console, 2)
@@ -185,6 +202,52 @@ def test_release_leaves_an_inhibit_that_the_page_did_not_show(console, open_page
     assert "inhibited" in [item["kind"] for item in otto("GET", "interventions").json["interventions"]]
     page.click("button.release")
     until(lambda: not otto("GET", "interventions").json["interventions"], "the release")
+
+
+def test_an_outdated_substitution_shows_the_block_that_it_would_replace(console, open_page):
+    otto, path = console.client("otto"), "interventions/oven/sp"
+    page = open_page("erik", "tags/oven/sp")
+    page.click("[data-opens=hold]")
+    page.fill("#hold [name=value]", "5")
+    page.fill("#hold [name=why]", "probe")
+    assert otto("PUT", path, {"do": "block", "why": "hands in machine"}).code == 200
+    asked_again(page, "hands in machine")
+    assert re.search("Out of service by .*otto since", page.inner_text(DIALOG))
+    (override,) = otto("GET", "interventions").json["interventions"]
+    assert override["why"] == "hands in machine"
+    page.click(CONFIRM)
+    page.wait_for_selector("#people .notice:has-text('Substituted as 5')")
+    assert otto("DELETE", path).code == 200
+
+
+def test_a_later_edit_of_the_draft_is_neither_lost_by_apply_nor_discarded(console, open_page):
+    erik = console.client("erik")
+
+    def describe(tag, text):
+        operation = {"op": "set", "path": ["devices", "oven", "tags", tag, "description"], "value": text}
+        assert erik("POST", "config/edits", {"operations": [operation], "effect": False}).code == 200
+
+    describe("r2", "first edit")
+    for path, review, tag in ("you", "#draft-review", "r3"), ("configuration", "#review", "count"):
+        page = open_page("erik", path)
+        page.click(review)
+        page.fill("#review-dialog [name=why]", "tidy")
+        describe(tag, f"later edit of {tag}")
+        page.click("#review-dialog button.main")
+        page.wait_for_selector("#review-dialog .notice:has-text('nothing was applied')")
+        assert f"later edit of {tag}" in page.inner_text("#review-dialog")
+        assert page.input_value("#review-dialog [name=why]") == "tidy"
+        assert erik("GET", "config/change").json is None
+        page.close()
+
+    page = open_page("erik", "you")
+    page.click("#draft-bar button:text-is('Discard')")
+    describe("sp", "last edit")
+    page.click("#question .main")
+    page.wait_for_selector("#question:has-text('nothing was discarded. It now has 4 changes')")
+    assert "last edit" in str(erik("GET", "config/draft").json)
+    page.click("#question .main")
+    until(lambda: erik("GET", "config/draft").code == 404, "the discarded draft")
 
 
 def test_a_value_that_no_broker_has_accepted_is_not_shown_as_sent(console, open_page):

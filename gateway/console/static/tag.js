@@ -1,6 +1,7 @@
 // The tag page: its trend, and dialogs to write, substitute, block or inhibit the tag.
 
 import { api, onLive, valueAt } from "./console.js";
+import { element } from "./elements.js";
 import "./history-notice.js";
 import { Trend } from "./trend.js";
 import htmx from "./vendor/htmx.js";
@@ -55,8 +56,17 @@ if (holdDialog) {
     value.closest("label").hidden = !isSubstituted;
     value.required = isSubstituted;
   };
+  let shown; // the version of the overrides that the dialog lists
+  const listOverrides = () => {
+    shown = shownOverrides();
+    holdDialog.querySelector(".in-force").replaceChildren(...[...document.querySelectorAll("#people .override")].map((override) => (
+      element("p", { className: "notice uncertain" }, element("span", {}, "Apply may replace this: ", ...override.cloneNode(true).childNodes)))));
+  };
+  document.body.addEventListener("htmx:afterSettle", () => holdDialog.open && shown.version !== shownOverrides().version && listOverrides());
+  holdDialog.addEventListener("close", () => holdDialog.querySelector(".in-force").replaceChildren());
   holdDialog.addEventListener("opened", () => {
     problem.hidden = true;
+    listOverrides();
     updateForm();
   });
   form.addEventListener("input", updateForm);
@@ -64,7 +74,7 @@ if (holdDialog) {
     event.preventDefault();
     const request = Object.fromEntries([...new FormData(form)].filter(([name, text]) => text !== "" && (name !== "value" || !value.closest("label").hidden)));
     try {
-      const { interventions } = await api("PUT", `interventions/${path}`, request, shownOverrides());
+      const { interventions } = await api("PUT", `interventions/${path}`, request, shown);
       const reason = interventions.find((override) => override.unconfirmed)?.unconfirmed;
       problem.hidden = !reason;
       if (reason) problem.textContent = `Set on this gateway, but not confirmed: ${reason}.`;

@@ -248,6 +248,8 @@ class DocumentOperations:
             gate = Gate(self._service, name, self._rules(), overrides, is_preview=is_preview)
             resent = await _pass(gate, gate.send(entries), len(entries))
         _require_all(name, ids, [entry.age.id for entry in entries])
+        if not is_preview:
+            require_any(len(entries), as_of)
         return resent
 
     async def delete(
@@ -271,6 +273,7 @@ class DocumentOperations:
         on_discarded(deleted)
         await wait_for_retention(store)
         _require_all(name, ids, deleted)
+        require_any(len(deleted), as_of)
         return len(deleted)
 
     @property
@@ -331,6 +334,14 @@ async def _pass(gate: Gate, sending: Awaitable[Resent], count: int) -> Resent:
         raise DocumentOperationError(
             f"{len(gate.result.queued)} of {count} documents were requeued before an error: {error}"
         ) from error
+
+
+def require_any(count: int, as_of: Position | None) -> None:
+    """Raise `DocumentOperationError` if none of the documents that a user has confirmed was left."""
+    if as_of is not None and not count:
+        raise DocumentOperationError(
+            "nothing was done, because these documents have been resent or discarded meanwhile"
+        )
 
 
 def _require_all(name: str, requested: Iterable[Position], processed: Collection[Position]) -> None:

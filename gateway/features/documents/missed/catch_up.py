@@ -14,7 +14,12 @@ from gateway.features.documents.api import DocumentRequest, DocumentsDone
 from gateway.features.documents.delivery.commit_wait import wait_readable
 from gateway.features.documents.delivery.router import DocumentService
 from gateway.features.documents.missed.transfer import save_ledger
-from gateway.features.documents.operations import DocumentOperationError, DocumentOperations, OnDiscarded
+from gateway.features.documents.operations import (
+    DocumentOperationError,
+    DocumentOperations,
+    OnDiscarded,
+    require_any,
+)
 from gateway.features.documents.records import id_text
 from gateway.features.documents.resending.gate import BATCH_MAX
 from gateway.features.documents.resending.reading import RecordFinder
@@ -112,6 +117,7 @@ class MissedDocuments:
                 count = store.missed.remove(name, selected) + (
                     0 if ids else store.missed.dismiss_expired(name, last)
                 )
+                require_any(count, last)
                 on_discarded(selected)
             try:
                 await save_ledger(store)
