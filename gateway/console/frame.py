@@ -18,6 +18,7 @@ from starlette.responses import Response
 
 from gateway.api.management.tags.tag_image import TagImage, format_value
 from gateway.api.request import ApiError
+from gateway.console.named_entries import named_entries
 from gateway.console.page import FAILED_PANEL, FilledPanel, Page
 from gateway.console.parts import Parts
 from gateway.console.policy import content_policy
@@ -72,6 +73,7 @@ class Frame:
         self._templates.filters["shown"] = lambda value, tag: format_value(replace(tag, decimals=None), value)
         self._templates.filters["exact"] = exact
         self._templates.filters["advice"] = Markup("<gateway-advice>{}</gateway-advice>").format  # advice.js
+        self._templates.globals["named_entries"] = named_entries
         self._templates.globals["version_of"] = state_version
         self._templates.globals["render"] = _render_panel
 

@@ -111,7 +111,7 @@ def test_an_open_listener_keeps_serving_with_an_alarm_but_cannot_be_changed(tmp_
         await machine.start()
         await asyncio.sleep(5)
         assert await is_served(hello)
-        proposal = f"from any client. So far, these have connected: {HOST}"
+        proposal = f"from any client. Since the gateway started, these have connected: {HOST}"
         assert [proposal in text for text in await alarms()] == [True]
         assert (await machine.request("GET", "/healthz")).status == 200
 
@@ -123,7 +123,11 @@ def test_an_open_listener_keeps_serving_with_an_alarm_but_cannot_be_changed(tmp_
         assert not await reload(changed(allow="any"))
         assert await alarms() == []
         assert await is_served(hello)
-        assert "must state who may connect" in await reload(changed())
+        assert not await reload(changed(allow="any", listen="0.0.0.0:5021"))  # it restarts the listener
+        await asyncio.sleep(10)
+        rejection = await reload(changed())
+        assert "must state who may connect" in rejection
+        assert proposal in rejection
         if driver in EXPOSED:
             assert not await reload(changed(write=False))
             assert "must state who may connect" in await reload(changed())

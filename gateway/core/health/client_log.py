@@ -11,7 +11,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.health.components import ListenerAccess
 
 RECENT_NS: Final = 600 * NS_PER_S  # a client may reconnect for each request
-_HOSTS_REMEMBERED: Final = 256  # in addition to the connected hosts
+HOSTS_REMEMBERED: Final = 256  # in addition to the connected hosts
 
 T = TypeVar("T")
 
@@ -58,5 +58,5 @@ class ClientLog:
 def _remember(hosts: dict[str, T], host: str, value: T) -> None:
     hosts.pop(host, None)
     hosts[host] = value
-    if len(hosts) > _HOSTS_REMEMBERED:
+    if len(hosts) > HOSTS_REMEMBERED:
         del hosts[next(iter(hosts))]

@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.aio.tasks.crashes import TaskProblem
 from gateway.core.clock import Clock
+from gateway.core.health.client_log import HOSTS_REMEMBERED
 from gateway.core.health.components import Component, ComponentKind, ComponentState
 from gateway.core.service import MonitoredPart
 from gateway.pipeline.status.verdicts import Tracker, Verdict, describe
@@ -60,6 +61,7 @@ class HealthModel:
         self._crashes: Final = crashes
         self._clock: Final = clock
         self._trackers: dict[str, Tracker] = {}
+        self._served: Final[dict[str, tuple[str, ...]]] = {}  # by the id of the component
         self._last: HealthReport | None = None
         self.sampled_ns = clock.monotonic_ns()
 
@@ -68,12 +70,15 @@ class HealthModel:
         return self._last or self.report()
 
     def served_hosts(self, component: str) -> tuple[str, ...]:
-        """Return the hosts that a listener had served at the latest sample. It takes no new sample."""
-        for verdict in () if self._last is None else self._last.verdicts:
-            load = verdict.facts.listener
-            if load is not None and load.entrance is not None and verdict.facts.id == component:
-                return load.entrance.served
-        return ()
+        """Return the hosts that a listener had served by the latest sample. It takes no new sample."""
+        return tuple(sorted(self._served.get(component, ())))
+
+    def _remember_hosts(self, components: Iterable[Component]) -> None:
+        """Keep the served hosts here, because a listener forgets them when an edit restarts it."""
+        for facts in components:
+            if facts.listener and facts.listener.entrance and (hosts := facts.listener.entrance.served):
+                known = dict.fromkeys((*hosts, *self._served.get(facts.id, ())))
+                self._served[facts.id] = tuple(known)[:HOSTS_REMEMBERED]
 
     def report(self) -> HealthReport:
         """Sample all parts now."""
@@ -83,6 +88,7 @@ class HealthModel:
         for name, part in self._parts():
             samples.append(_PartSample(name, part, taken=components))
             components |= {facts.id: facts for facts in samples[-1].components}
+        self._remember_hosts(components.values())
         crashes = self._attribute_crashes(components)
         verdicts = self._evaluate(components, crashes, now_ns)
         reasons = dict.fromkeys(text for sample in samples for text in sample.reasons)

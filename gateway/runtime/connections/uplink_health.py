@@ -31,7 +31,8 @@ def assess(report: UplinkReport, silent_ns: int, store: RejectedMessages) -> tup
     A brief reconnection does not count as a problem.
     """
     if stall_reason := stall_reason_of(report, silent_ns):
-        return (ComponentState.DEGRADED if report.is_up else ComponentState.DOWN), stall_reason
+        state = ComponentState.DEGRADED if report.is_up else ComponentState.DOWN
+        return state, stall_reason.removeprefix("is ")  # it follows "uplink NAME is down: "
     if findings := "; ".join(
         filter(None, (_describe_rejected(store, report), _describe_damage(store), report.restrictions))
     ):

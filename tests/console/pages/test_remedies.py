@@ -7,6 +7,7 @@ from collections import defaultdict
 import pytest
 
 from gateway.console.page_list import all_parts
+from gateway.pipeline.plan.advice.open_listeners import REMEDY
 from tests.console.advice_texts import runtime_messages
 from tests.console.console_process import start_site
 from tests.console.form_rig import FORM, control, drafted, error_at, fill, open_form, save
@@ -121,6 +122,14 @@ def test_every_message_names_fields_and_pages(open_page, console, fields):
     assert len(pages) > 10
 
 
+def test_a_key_is_shown_with_the_label_of_its_field(open_page):
+    worded = open_page("anna", "you").evaluate(WORDED, ["`primary` in this tag", REMEDY])
+    assert [text for text, _, _ in worded] == [
+        "“Includes the CT ratio” in this tag",
+        "Set “Allowed clients” to the addresses that may connect, or to the word any",
+    ]
+
+
 def test_every_field_for_a_file_takes_an_upload(fields):
     files = [
         field
@@ -140,6 +149,10 @@ def test_overview_and_alarms_lead_to_the_remedy(open_page):
     assert not re.search(r"`|password_file|gateway uplinks|\w=\w", page.inner_text("#overview"))
     page.click("#findings a:has-text('rejected messages')")
     page.wait_for_selector("#rejected :text('cloud/sp')")
+
+    page.goto("tags/oven/sp")
+    page.wait_for_selector(".steps li:has(a[href$='uplinks/locked']):has-text('“User name”, “Password”')")
+    page.wait_for_selector(".steps [aria-label='Test locked']")
 
     page.goto("alarms")
     page.click("[data-alarm^='link crane'] [aria-label='Test crane']")

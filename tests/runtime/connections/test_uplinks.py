@@ -16,6 +16,7 @@ from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.runtime.connections.running_uplink import RunningUplink
+from gateway.runtime.connections.uplink_health import assess
 from gateway.runtime.connections.uplinks import Uplinks
 
 S = 1_000_000_000
@@ -96,6 +97,8 @@ def test_an_uplink_that_delivers_nothing_is_reported_with_its_reason(site: Monit
         "no uplink is delivering, values are buffered on disk: uplink one has been disconnected"
     )
     assert warning.endswith("uplink two is rejected: not authorized")
+    no_store: Any = None
+    assert assess(two.report(), 0, no_store)[1] == "rejected: not authorized"  # it follows "is down: "
     two.refusal, first.is_connected = "", True
     assert site.after(1) == ()
 

@@ -21,12 +21,12 @@ from gateway.core.formatting import first_few
 from gateway.core.health.components import ComponentKind, component_id
 
 SUBJECT: Final = "open listeners"
-REMEDY: Final = "Set `allow` (Allowed clients) to the addresses that may connect, or to `any`."
+REMEDY: Final = "Set `allow` to the addresses that may connect, or to the word any"
 _HOSTS_NAMED: Final = 20
 _BOOKKEEPING: Final = frozenset({"uid", "accept_moves"})  # changes of other entries need these keys
 
 ServedHosts: TypeAlias = Callable[[str], Sequence[str]]
-"""Returns the hosts that the running component with this id has served."""
+"""Returns the hosts that the component with this id has served since the gateway started."""
 
 
 class OpenListener(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,7 +47,8 @@ class OpenListener(msgspec.Struct, frozen=True, kw_only=True):
     def proposal(self, served: ServedHosts) -> str:
         """Return a sentence with the hosts that have connected, or an empty string."""
         hosts = served(component_id(self.kind, self.name))
-        return f"So far, these have connected: {first_few(hosts, _HOSTS_NAMED)}." if hosts else ""
+        named = first_few(hosts, _HOSTS_NAMED)
+        return f"Since the gateway started, these have connected: {named}." if hosts else ""
 
     def describe(self, served: ServedHosts) -> str:
         """Return its name, what is wrong, and the proposal."""
@@ -105,7 +106,7 @@ def listener_consequences(served: ServedHosts, change: Change) -> Iterator[Conse
             impact=Impact.BLOCKED,
             summary="A new or changed listener that takes writes or documents must state who may connect.",
             items=tuple([item.removesuffix(".") for item in items]),
-            remedy=REMEDY,
+            remedy=f"{REMEDY}.",
         )
 
 
