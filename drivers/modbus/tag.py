@@ -119,7 +119,7 @@ class ModbusTag(Coding, Tag):  # type: ignore[misc]  # `scale` can also be an ad
     time_zone: TimeZoneKey = None
     primary: bool | None = Field(
         None,
-        description="true: the value includes the CT ratio, so the device's `ct_ratio` does not apply. "
+        description="true: the value includes the CT ratio, so the device's ratio does not apply. "
         "Default: true for the tags of a built-in map, otherwise false.",
     )
     write: ModbusWrite | None = Field(

@@ -398,7 +398,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
                 (*device.tags[tag].path, "unit"),
                 f"{name}/{tag} in {device.tags[tag].point.unit}, which the CT ratio does not multiply, "
                 "because its scale or its users may allow for the ratio already",
-                "`primary` in this tag: false to multiply it, true to leave it",
+                "`primary` in this tag: switched off to multiply it, or on to leave it",
             )
             for name, device in self.devices.items()
             for tag in (device.ratio.undecided if device.ratio else ())

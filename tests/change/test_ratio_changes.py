@@ -74,6 +74,21 @@ def test_another_spelling_that_is_in_use_waits_for_a_choice(tmp_path, user):
     play(tmp_path, story)
 
 
+@pytest.mark.parametrize("user", ["alarm", "server"])
+def test_an_edit_never_rescales_a_tag_as_a_side_effect(tmp_path, user):
+    async def story(site):
+        plain, used = site_text(), site_text(*USERS[user])
+        await site.begin(plain)
+        for edit, stays in ((used, 280), (plain, 7)):
+            site.configure(edit)
+            assert ["meter/power" in reason for reason in await site.reload()] == [True]
+            await asyncio.sleep(5)
+            assert await value(site, "meter/power") == stays
+            await site.change(edit, "restart")
+
+    play(tmp_path, story)
+
+
 def test_an_upgrade_that_rescales_a_meter_counts_no_consumption(tmp_path, monkeypatch):
     source = site_text({"unit": "kW"}, (), {"journal": {"history": {"keep": "7d"}}}).replace(
         "type: uint16\n        unit: KWH", "type: float32\n        unit: KWH"

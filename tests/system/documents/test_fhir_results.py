@@ -54,7 +54,7 @@ def test_results_reach_the_server_and_a_correction_changes_them(
 
     config, port = example(), free_port()
     config["http"] = {"listen": "127.0.0.1:0"}
-    config["documents"]["sources"]["lab"]["listen"] = f"127.0.0.1:{port}"
+    config["documents"]["sources"]["lab"] |= {"listen": f"127.0.0.1:{port}", "allow": ["127.0.0.1"]}
     config["documents"]["destinations"]["ehr"]["url"] = f"http://127.0.0.1:{server.port}{BASE}"
     gateway = make_gateway(config)
     gateway.start()

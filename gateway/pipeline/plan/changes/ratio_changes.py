@@ -1,4 +1,7 @@
-"""Lists the tags that a new or changed CT ratio multiplies, and those that it does not."""
+"""Lists the tags that a new or changed CT ratio multiplies, and those that it does not.
+
+An edit must not rescale a tag as a side effect, which happens when it becomes undecided or stops being so.
+"""
 
 from __future__ import annotations
 
@@ -21,25 +24,38 @@ class RatioFacts(msgspec.Struct, frozen=True):
     """The devices that have a CT ratio."""
 
     devices: dict[str, _Ratio]
+    unstated: dict[str, bool] = {}  # the respelled and undecided tags, and whether they are multiplied
 
 
 def ratio_facts(site: Site) -> RatioFacts | None:
     """Describe the CT ratios of a configuration."""
-    devices = {}
+    devices, unstated = {}, {}
     for name, device in site.devices.items():
         if device.ratio is not None:
             multiplied = set(device.ratio.multiplied)
+            for tag in (*device.ratio.respelled, *device.ratio.undecided):
+                unstated[f"{name}/{tag}"] = tag in multiplied
             devices[name] = ratio = _Ratio(device.model.transformer_ratio(), [], [])
             for tag, spec in device.tags.items():
                 if is_read(spec.model):
                     text = f"{tag} ({spec.point.unit or 'no unit'})"
                     (ratio.multiplied if tag in multiplied else ratio.others).append(text)
-    return RatioFacts(devices) if devices else None
+    return RatioFacts(devices, unstated) if devices else None
 
 
 def ratio_consequences(change: Change) -> Iterator[Consequence]:
-    """Yield both lists for the devices whose ratio or tags change."""
+    """Yield both lists for the devices whose ratio or tags change, and block an unintended rescaling."""
     old, new = change.old(RatioFacts) or RatioFacts({}), change.new(RatioFacts) or RatioFacts({})
+    successors = ((change.succession.tags.get(name, ""), was) for name, was in old.unstated.items())
+    if flipped := [name for name, was in successors if new.unstated.get(name, was) != was]:
+        yield Consequence(
+            subject="CT ratios",
+            impact=Impact.WARNING if change.is_start else Impact.BLOCKED,
+            summary="This edit changes whether the CT ratio multiplies these tags, because their unit has an "
+            "unusual spelling.",
+            items=tuple(flipped),
+            remedy="In each tag, set Includes the CT ratio (`primary`): off multiplies it, and on does not.",
+        )
     before = {change.succession.devices.get(name): ratio for name, ratio in old.devices.items()}
     changed = {name: ratio for name, ratio in new.devices.items() if before.get(name) != ratio}
     multiplied = [
