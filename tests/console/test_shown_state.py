@@ -240,6 +240,16 @@ def test_a_later_edit_of_the_draft_is_neither_lost_by_apply_nor_discarded(consol
         assert erik("GET", "config/change").json is None
         page.close()
 
+    page = open_page("erik", "configuration")
+    page.locator(".cm-line").first.click()
+    describe("r2", "beside the editor")
+    page.keyboard.type(" ")
+    page.wait_for_selector("text=could not be saved")
+    page.click("#review")
+    page.wait_for_selector("#review-dialog:has-text('A form has changed your draft')")
+    assert "beside the editor" in str(erik("GET", "config/draft").json)
+    page.close()
+
     page = open_page("erik", "you")
     page.click("#draft-bar button:text-is('Discard')")
     describe("sp", "last edit")

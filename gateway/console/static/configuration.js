@@ -35,6 +35,7 @@ let checkDurationMs = 0; // duration of the last check; the next one is delayed 
 let current = null;
 let secretsOf = null; // number of the revision whose secrets are to be restored
 let isSaving = Promise.resolve();
+let stamp = ""; // of the last edit by a form that this page has loaded; a later one must not be overwritten
 
 /** Returns the texts of the files that are not open. */
 const others = () => [...files].filter(([name, file]) => name !== current && file.text).map(([, file]) => file.text);
@@ -176,7 +177,7 @@ function showFaults() {
 
 function save() {
   if (isOwnChangePending()) return;
-  const draft = { files: changes(), based_on: basis() };
+  const draft = { files: changes(), based_on: basis(), stamp };
   isSaving = isSaving.then(() => api("PUT", "config/draft", draft)).then(() => draftChannel.postMessage("saved")).catch((error) => {
     notice("draft", "uncertain", `Your draft could not be saved: ${error.message}.`);
   });
@@ -187,6 +188,7 @@ async function openDraft() {
     if (isUnavailable(error)) throw error;
     return null;
   }) : null;
+  stamp = draft?.stamp ?? "";
   for (const [name, text] of Object.entries(draft?.files || {})) {
     if (!files.has(name)) files.set(name, { disk: null, text, digest: "", base: "", isLoaded: true, readOnly: "" });
     const file = await load(name);
@@ -341,7 +343,9 @@ review.onclick = async () => {
   };
   const loadDraft = async () => {
     const shown = { files: changes(), basis: basis(), secretsOf };
-    return { ...shown, version: (await api("GET", "config")).draft_version };
+    const { draft_version: version } = await api("GET", "config");
+    if (version && ((await api("GET", "config/draft")).stamp ?? stamp) !== stamp) throw new Error("A form has changed your draft meanwhile. Reload this page.");
+    return { ...shown, version };
   };
   await reviewAndApply(loadDraft, showResult, showEdits, showResult);
 };
