@@ -198,6 +198,7 @@ def test_an_image_that_timed_out_is_not_resent(tmp_path):
         await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})  # the child process exits
 
     stored, peer = [], AE()
+    peer.network_timeout = None  # on a slow machine, its 60 s would end before the scaled timeout
     peer.add_supported_context(CTImageStorage)
     with private_network() as cable:
         server = peer.start_server(("127.0.0.1", 0), block=False, evt_handlers=[(evt.EVT_C_STORE, store)])
