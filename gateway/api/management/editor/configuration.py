@@ -457,7 +457,10 @@ class ConfigurationResource:
                 )
             self._drafts.save(request.caller.name, msgspec.structs.replace(draft, secrets=(), stamp=stamp))
 
-        await self._worker.run(save)
+        pending = self._changes.view()
+        is_own = pending is not None and pending.by == request.caller.name  # its commit discards the draft
+        async with self.editor.exclusive() if is_own else contextlib.nullcontext():
+            await self._worker.run(save)
         return Response(204, b"")
 
     async def _discard_draft(self, request: Request) -> Response:

@@ -54,7 +54,7 @@ def ratio_consequences(change: Change) -> Iterator[Consequence]:
             summary="This edit changes whether the CT ratio multiplies these tags, because their unit has an "
             "unusual spelling.",
             items=tuple(flipped),
-            remedy="In each tag, set Includes the CT ratio (`primary`): off multiplies it, and on does not.",
+            remedy="In each tag, switch `primary` off to multiply it, or on to leave it.",
         )
     before = {change.succession.devices.get(name): ratio for name, ratio in old.devices.items()}
     changed = {name: ratio for name, ratio in new.devices.items() if before.get(name) != ratio}

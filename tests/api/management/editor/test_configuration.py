@@ -159,6 +159,13 @@ def test_earlier_revision_can_be_listed_and_restored(rig: Rig) -> None:
     assert rig.request("GET", "/revisions/x")[0] == 404
 
 
+def test_a_draft_that_a_confirmation_would_discard_is_not_accepted(rig: Rig) -> None:
+    draft = {"files": {"gateway.yaml": "half"}, "based_on": {"gateway.yaml": "1"}}
+    assert rig.request("POST", "/apply", {"files": {"more/scan.yaml": "{}"}}, if_match="*")[0] == 202
+    assert rig.request("PUT", "/draft", draft)[0] == 409
+    assert rig.request("PUT", "/draft", draft, user="anna")[0] == 204
+
+
 def test_drafts_are_per_user(rig: Rig) -> None:
     draft = {"files": {"gateway.yaml": "half"}, "based_on": {"gateway.yaml": "1"}, "why": ""}
     assert rig.request("PUT", "/draft", draft)[0] == 204
