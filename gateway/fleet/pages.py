@@ -22,7 +22,7 @@ async def show_fleet_tokens(request: PageRequest) -> dict[str, Any]:
     except ApiError as rejection:
         if rejection.problem.status not in {404, 409, 503}:
             raise
-        return {"tokens": [], "error": rejection.problem.detail}
+        return {"tokens": [], "error": rejection.problem.detail, "groups": []}
     fleet, _ = await _read(request, "/fleet", "limit=0")
     return {"tokens": tokens, "error": "", "groups": _groups(fleet)}
 
