@@ -55,6 +55,9 @@ def release(association: Any) -> None:
     pynetdicom waits for a flag that its paused reactor sets once. The thread that handles a report resets
     this flag when it ends, and `release` would then wait forever.
     """
+    for thread in threading.enumerate():  # a response to the report must not follow the release request
+        if getattr(thread, "_target", None) == association._serve_request:
+            thread.join()
     with ThreadPoolExecutor(1) as pool:
         released = pool.submit(association.release)
         while wait([released], timeout=1).not_done:
