@@ -213,7 +213,7 @@ def test_a_wrong_label_is_corrected_in_two_steps_or_to_the_unit_of_the_other_end
     [
         (IN_KW, "round(value)", "round(value * 1000)"),
         ({"a": plc(A, **KW), "b": plc(B, **KW)}, "value", "value"),
-        (BOTH | {"a": plc(A, unit="Watts")}, "round(value)", "round(value)"),
+        (BOTH | {"a": plc(A, unit="counts")}, "round(value)", "round(value)"),
     ],
     ids=["expr adapted", "both ends", "unknown unit"],
 )

@@ -28,6 +28,7 @@ OTHER_WRITERS = {
         "drivers/dicom/committed.py",
         "drivers/dicom/index.py",
         "drivers/dicom/worklist/store.py",
+        "gateway/api/management/editor/configuration_uploads.py",
         "drivers/fhir/rest/index_lag.py",
         "drivers/fhir/server/store.py",
         "drivers/http/unsaved_requests.py",

@@ -13,8 +13,8 @@ from urllib.parse import quote, urlencode
 from gateway.api.request import ApiError
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.encoding.float32 import shortest_floats
+from gateway.features.alarms.handling import handling_version
 from gateway.features.alarms.history_views import EVENTS_MAX, TAG_EVENTS_MAX
-from gateway.features.alarms.payloads import handling_version
 
 STALE_MS: Final = 24 * 3_600_000
 URGENT_SHOWN: Final = 5  # on the Overview page; the rest are on the Alarms page

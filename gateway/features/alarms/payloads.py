@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, Protocol, runtime_checkable
+from collections.abc import Callable
+from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -16,7 +16,6 @@ from gateway.api.query import (
 from gateway.core.alarms import SILENCED, AlarmAction, AlarmPriority, AlarmState, AlarmValue
 from gateway.core.formatting import rfc3339, rounded
 from gateway.core.quality import describe
-from gateway.core.shown_state import state_version
 
 PATH: Final = "/v1/alarms"
 NAMES_MAX: Final = 10_000
@@ -202,15 +201,6 @@ def alarm_view(state: AlarmState) -> AlarmView:
         by=state.changed_by,
         sequence=state.sequence,
     )
-
-
-def handling_version(view: Mapping[str, Any]) -> str:
-    """Return the version of what operators have done to an alarm, from the fields of its `AlarmView`.
-
-    It ignores the condition, because a chattering alarm could otherwise never be shelved.
-    """
-    keys = ("acknowledged", "confirmed", "shelved_until", "comment", "comment_by")
-    return state_version(view["state"] == "out-of-service", [view.get(key) or None for key in keys])
 
 
 def _time(time_ns: int | None) -> str:

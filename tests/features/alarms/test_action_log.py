@@ -8,9 +8,10 @@ import pytest
 
 from gateway.core.alarms import AlarmAction, Fault
 from gateway.core.errors import StorageError
+from gateway.features.alarms.handling import handling_version
 from gateway.features.alarms.history_views import history_table
 from gateway.features.alarms.operating.actions import Request
-from gateway.features.alarms.payloads import alarm_view, handling_version
+from gateway.features.alarms.payloads import alarm_view
 from gateway.features.alarms.saving.storage import AlarmStorage
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.alarms.alarm_rig import SITE, AlarmRig, S, compile_config

@@ -9,7 +9,8 @@ import msgspec
 from gateway.config.values import duration_text
 from gateway.core.alarms import AlarmAction, AlarmState
 from gateway.core.shown_state import is_outdated
-from gateway.features.alarms.payloads import alarm_view, handling_version
+from gateway.features.alarms.handling import handling_version
+from gateway.features.alarms.payloads import alarm_view
 
 COMMENT_CHARACTERS_MAX: Final = 1000
 
