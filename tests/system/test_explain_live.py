@@ -52,7 +52,7 @@ def test_explain_traces_a_value_and_a_command_in_a_running_gateway(
     assert json.loads(device_message["payload"])["v"] == {"r2": expected}
     assert device_message["report"] == "each time it is read"
     assert (tag_message["topic"], json.loads(tag_message["payload"])["v"]) == ("each/d1/r2", expected)
-    assert tag_message["report"].startswith("sent ")
+    assert tag_message["report"].startswith("waiting, because broker is not connected")
     origin = "gateway" if SystemClock().is_synchronised() else "gateway-unsynchronised"
     assert json.loads(tag_message["payload"])["ts"] == origin
 
