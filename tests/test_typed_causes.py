@@ -58,6 +58,8 @@ OLDER_RELEASE = [
     "str(error).startswith(UNSUPPORTED)",
     "LOST_STATE_REASON in reason",
     "NUMBER_IN_USE in reason",
+    "ROLLBACK_FAILED in update.reason",
+    "ROLLING_BACK in update.reason",
     "_SILENT_SITE.match(str(error))",
     "marker in error",
     "reason.startswith('nothing at ')",
