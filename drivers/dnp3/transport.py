@@ -11,7 +11,6 @@ from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wiring import Wiring
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.server.incoming import IncomingOpener
-from gateway.aio.transport.rs485 import make_rs485
 from gateway.aio.transport.serial import SerialOpener
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.aio.transport.udp import UdpOpener
@@ -51,7 +50,7 @@ def make_opener(wiring: Wiring, clock: Clock, tls: ssl.SSLContext | None) -> Ope
     """Create the opener for the link's transport. Nothing is opened yet."""
     host, listen = wiring.host, wiring.listen
     if wiring.port is not None and wiring.serial is not None:
-        return SerialOpener(wiring.port, wiring.serial, clock=clock, rs485=make_rs485(wiring.rs485))
+        return SerialOpener(wiring.port, wiring.serial, clock=clock, rs485=wiring.rs485)
     if host is None:
         assert listen is not None  # the model requires port, host or listen
         return IncomingOpener(listen.host, listen.port, allow=wiring.allow, tls=tls)

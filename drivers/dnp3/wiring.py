@@ -67,7 +67,7 @@ class Wiring(Model):
         "it if other machines can write without a certificate or a key.",
     )
     port: Annotated[lines.SerialPort, lines.required_with(_SERIAL, lines.PORT_EXPECTED)] = None
-    serial: Annotated[lines.Line | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
+    serial: Annotated[lines.SerialSettings | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `9600-8N1`."
     )
     rs485: lines.Rs485Control = None

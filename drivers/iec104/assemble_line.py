@@ -10,7 +10,6 @@ from drivers.iec104.link import Iec104Link
 from drivers.iec104.wire.line import Line, LineSettings
 from drivers.iec104.wire.procedures import BalancedLine, UnbalancedLine
 from gateway.aio.endpoint import Opener
-from gateway.aio.transport.rs485 import make_rs485
 from gateway.aio.transport.serial import SerialOpener
 from gateway.aio.transport.tcp import TcpOpener
 from gateway.config.site import DeviceSpec
@@ -28,7 +27,7 @@ def make_opener(
         return TcpOpener(host.host, host.port, tls=tls, server_name=link.server_name)
     assert link.port is not None  # the model requires both without a host
     assert link.serial is not None
-    return SerialOpener(link.port, link.serial, clock=clock, rs485=make_rs485(link.rs485))
+    return SerialOpener(link.port, link.serial, clock=clock, rs485=link.rs485)
 
 
 def make_line(link: Iec104Link, devices: Iterable[Iec104Device], frames: FrameLog) -> Line:

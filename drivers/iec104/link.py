@@ -189,7 +189,7 @@ class Iec104Link(ProtocolParameters, Link):
         f"{PORT_TLS} with tls. Put an IPv6 address in brackets.",
     )
     port: Annotated[lines.SerialPort, lines.required_with(_SERIAL, lines.PORT_EXPECTED)] = None
-    serial: Annotated[lines.Line | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
+    serial: Annotated[lines.SerialSettings | None, lines.required_with(_SERIAL, lines.LINE_EXPECTED)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `9600-8E1`."
     )
     rs485: lines.Rs485Control = None

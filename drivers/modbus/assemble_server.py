@@ -26,7 +26,6 @@ from gateway.aio.host.software_version import software_version
 from gateway.aio.server.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.server.listener import Limits as ListenerLimits
 from gateway.aio.tasks.backoff import Backoff
-from gateway.aio.transport.rs485 import make_rs485
 from gateway.aio.transport.serial import SerialOpener
 from gateway.config.resolve.calculated import CalculatedTag
 from gateway.config.section_models.servers import SCALE_EXPECTED
@@ -144,7 +143,7 @@ def make_server(
     elif model.port is not None and model.serial is not None:
         endpoint = Endpoint(
             name,
-            SerialOpener(model.port, model.serial, clock=clock, rs485=make_rs485(model.rs485)),
+            SerialOpener(model.port, model.serial, clock=clock, rs485=model.rs485),
             clock=clock,
             open_timeout_s=_OPEN_TIMEOUT_S,
             backoff=Backoff(first_s=1.0, limit_s=60.0),

@@ -88,7 +88,7 @@ class ModbusLink(Link):
         "Put an IPv6 address in brackets. Not with rtu and ascii.",
     )
     port: Annotated[lines.SerialPort, lines.required_with(SERIAL, lines.PORT_EXPECTED)] = None
-    serial: Annotated[lines.Line | None, lines.required_with(SERIAL, lines.LINE_EXPECTED)] = Field(
+    serial: Annotated[lines.SerialSettings | None, lines.required_with(SERIAL, lines.LINE_EXPECTED)] = Field(
         None, validate_default=True, description="Baud rate, data bits, parity, stop bits: `19200-8E1`."
     )
     rs485: lines.Rs485Control = None

@@ -20,9 +20,9 @@ from gateway.config.keys.certificate_keys import certificate_files, server_probl
 from gateway.config.keys.lines import (
     LINE_EXPECTED,
     PORT_EXPECTED,
-    Line,
     Port,
     Rs485Mode,
+    SerialSettings,
     canonical_port,
     inapplicable_keys,
 )
@@ -101,7 +101,7 @@ class ModbusServerLink(ServerLink):
         "exception", description="Response to requests for unknown units: exception 11, or no response."
     )
     port: Port | None = Field(None, description="Serial port. Only with rtu and ascii.")
-    serial: Line | None = Field(
+    serial: SerialSettings | None = Field(
         None, description="Serial settings, such as `19200-8E1`. Only with rtu and ascii."
     )
     rs485: Rs485Mode | None = Field(None, description="RS-485 direction control. Only with rtu and ascii.")

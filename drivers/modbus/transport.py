@@ -12,7 +12,7 @@ from drivers.modbus.planner import Cost
 from drivers.modbus.wire.client import ClientSession
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.transport.tcp import TcpOpener
-from gateway.config.keys.lines import Line
+from gateway.config.keys.lines import SerialSettings
 from gateway.core.clock import Clock
 from gateway.kit.link_keys import backoff_of
 
@@ -82,7 +82,7 @@ def frame_bytes(link: ModbusLink, cost: Cost) -> int:
     return pdu_bytes * (mode.size(1) - mode.size(0)) + 2 * cost.requests * mode.size(0)
 
 
-def line_timing(mode: Mode, line: Line | None, *, turnaround_ns: int = 0) -> Timing:
+def line_timing(mode: Mode, line: SerialSettings | None, *, turnaround_ns: int = 0) -> Timing:
     """Return the timing for a serial port, or for serial framing over TCP if `line` is None."""
     from drivers.modbus.wire.line import Timing
 
@@ -100,10 +100,9 @@ def _timing(link: ModbusLink) -> Timing:
 def make_opener(link: ModbusLink, clock: Clock, tls: ssl.SSLContext | None) -> Opener:
     """Create the opener for the link's transport. Nothing is opened yet."""
     if link.port is not None and link.serial is not None:
-        from gateway.aio.transport.rs485 import make_rs485
         from gateway.aio.transport.serial import SerialOpener
 
-        return SerialOpener(link.port, link.serial, clock=clock, rs485=make_rs485(link.rs485))
+        return SerialOpener(link.port, link.serial, clock=clock, rs485=link.rs485)
     assert link.host is not None  # validation guarantees either a port or a host
     if link.transport == "udp":
         from gateway.aio.transport.udp import UdpOpener

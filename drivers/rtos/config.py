@@ -13,7 +13,7 @@ from drivers.rtos.condition import ConditionField
 from firmware_bridge.agent_client import GROUP
 from firmware_bridge.wire.session import ATTEMPTS
 from gateway.config.form_hints import MONITORING, SERIAL_CHOICES, FormHints
-from gateway.config.keys.lines import Line, Port, canonical_port
+from gateway.config.keys.lines import Port, SerialSettings, canonical_port
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
 from gateway.config.models import Device, Link
@@ -65,7 +65,7 @@ class RtosLink(Link):
     port: Port | None = Field(
         None, description="Serial port, preferably as /dev/serial/by-id/…. Only with serial."
     )
-    serial: Line = Field(
+    serial: SerialSettings = Field(
         LINE,
         validate_default=True,
         description="Baud rate, data bits, parity, stop bits: `115200-8N1`. The gateway never sends faster "

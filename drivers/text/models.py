@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field
 
 from drivers.text.checksums import Checksum
 from gateway.config.form_hints import SERIAL_CHOICES, FormHints
-from gateway.config.keys.lines import Line, Port, canonical_port
+from gateway.config.keys.lines import Port, SerialSettings, canonical_port
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
@@ -58,7 +58,7 @@ class TextLink(Link):
     driver: Literal["text"] = Field(description="The protocol of the link.")
     host: Annotated[HostPort, Host()] | None = Field(None, description="Address and TCP port of the device.")
     port: Port | None = Field(None, description="Serial port, instead of `host`: /dev/serial/by-id/….")
-    serial: Line = Field(
+    serial: SerialSettings = Field(
         "9600-8N1", validate_default=True, description="Baud rate, data bits, parity, stop bits."
     )
     delimiter: Escaped | None = Field(

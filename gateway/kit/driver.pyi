@@ -10,6 +10,7 @@ from gateway.aio.server.listener import Listener
 from gateway.aio.tasks.backoff import Backoff
 from gateway.aio.tls import TlsFiles
 from gateway.aio.transport.close_cause import CloseCause
+from gateway.aio.transport.device_socket import Attempt, DeviceSocket
 from gateway.aio.transport.pump import Pump
 from gateway.aio.transport.serial import SerialOpener
 from gateway.aio.transport.tcp import TcpOpener
@@ -18,6 +19,7 @@ from gateway.config.document_models import DestinationModel, SourceModel
 from gateway.config.draft import PLACEHOLDER_HOST, Draft, DraftDevice, DraftTag, Remark
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.lines import Port, Rs485Mode, SerialSettings, canonical_port
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.web_client import WebClientKeys
 from gateway.config.kinds import DocumentModels, DriverModels, ServerModels
@@ -194,6 +196,7 @@ from gateway.core.ports import (
     ValidatingTarget,
 )
 from gateway.core.quality import Quality
+from gateway.core.serial_line import SerialLine
 from gateway.core.session import Session
 from gateway.core.snapshot import Snapshot
 from gateway.core.tasks import Launch
@@ -248,52 +251,53 @@ __all__ = [
     "DOUBLE_OFF", "DOUBLE_ON", "DURATION", "PLACEHOLDER_HOST", "SECURITY", "AccessAudit",
     "AcknowledgedAtSource", "AcknowledgementIntake", "AcknowledgementMatch", "Action", "AdaptingDriver",
     "AdaptingLink", "AdaptingServer", "AddDevices", "AddressingCases", "ArchivedContent", "ArchivedDocument",
-    "Backoff", "BackpressureBuffer", "Batch", "BatchCause", "BatchKind", "BoardFirmware", "BrowsePage",
-    "BrowseParameter", "BrowseQuery", "BrowseTarget", "Browser", "Candidate", "CaseCodec", "CertificateUse",
-    "Claim", "ClientConnection", "Clock", "CloseCause", "Column", "Command", "CommandExecutor",
-    "CommandResult", "CommandService", "CommandSlots", "CommandTarget", "CommitAcknowledger",
-    "CommittingDestination", "CompileLink", "CompileServer", "CompiledLink", "CompiledServer",
-    "ConcurrentLink", "ConditionalDriver", "ConfigError", "ConfirmationFollows", "ConnectionTest",
-    "ControllerPlan", "ControllerScan", "ControllerTarget", "CountingTransport", "CurrentValueLink",
-    "CustomValidator", "CycleEstimate", "DateForm", "DeliveryEntry", "DeliveryQueue", "Demote",
-    "DestinationModel", "Device", "DeviceCommands", "DeviceDiscoveryDriver", "DeviceHealth", "DeviceReader",
-    "DeviceReport", "DeviceSpec", "DeviceState", "DiscoveredDevice", "DiscoveredTagsCallback",
-    "DiscoveryDeferredError", "Document", "DocumentArchive", "DocumentDestination", "DocumentIntake",
-    "DocumentKind", "DocumentModels", "DocumentSource", "Draft", "DraftDevice", "DraftTag", "DrainingDriver",
-    "DriverModels", "DriverPlugin", "DropReason", "Duration", "Endpoint", "EventBatcher", "EventFeed",
-    "Explainer", "Exposed", "ExposedPoint", "Exposure", "FilePosition", "FileRef", "FindValue", "Finding",
-    "FirmwareDriver", "FirmwareLink", "FirmwareOrder", "FirmwareState", "FirmwareStep", "FirmwareUpdates",
-    "FirmwareWait", "FormHints", "FrameLog", "GatewayError", "HandingOverDriver", "HashedFirmwareLink",
-    "HistoryPage", "HistoryQuery", "HoldQueue", "Host", "HostPort", "IgnoredInput", "IgnoringLink",
-    "ImportFormat", "InheritingDriver", "KeepsFiles", "Launch", "Layout", "Limit", "Line", "LineDemand",
-    "LineQueue", "Link", "LinkDriver", "LinkError", "LinkReport", "LinkSpec", "LinkState", "LinkWithWarnings",
-    "Listener", "LocalLink", "LocalProtocolError", "LogsEvents", "LostValues", "MakeBrowser",
-    "MakeDestination", "MakeSource", "MapDiscovery", "MessageLink", "Model", "NamedReader", "NativeType",
-    "Node", "NotSecret", "OnDemandDriver", "OnReading", "OnSending", "Operation", "OrderedDestination",
-    "OrderedFirmwareDriver", "Outcome", "OutgoingDocument", "Output", "ParseErrorLog", "ParsingDestination",
-    "PastValues", "Point", "PointDescription", "PointKind", "PointServer", "PointTraits", "PolledController",
-    "PolledLink", "Polling", "Problem", "Pump", "Quality", "QueueLevel", "QueueLimit", "RandomAccessArchive",
-    "Read", "ReadBack", "Reading", "ReadsDevices", "ReadsHistory", "Receipt", "Reconnect", "Recurrence",
-    "RejectingSource", "RejectionCause", "RejectionStoringDestination", "Remark", "RemoteProtocolError",
-    "ReportedPoints", "ReportingLink", "RestoredWhen", "ResumePositions", "ResumingDriver", "RoundingTarget",
-    "Scale", "ScaleTable", "ScanClass", "ScanCost", "ScanRepeater", "ScanningLink", "ScheduledLink", "Secret",
-    "SecretEntries", "SecretInUrl", "SelectTarget", "SerialOpener", "ServerEventLog", "ServerLink",
-    "ServerModels", "Session", "SharedLineLink", "SharedLinkState", "SimulatedSite", "SimulatedValues",
-    "Sink", "Site", "Size", "SizedChunks", "Snapshot", "SourceFilteringLink", "SourceModel", "Step",
-    "StepDetails", "StorageError", "StoredCertificate", "SystemClock", "Tag", "TagDiscoveryDriver",
-    "TagReader", "TagSpec", "TakingOverDriver", "TcpOpener", "Tester", "Timetable", "TlsFiles", "TrustStore",
-    "UdpOpener", "UnmappedPoints", "UplinkIntakes", "UsesGate", "UsesWrittenValues", "Validate",
-    "ValidatingTarget", "Value", "ValueForm", "ValueHoldingDriver", "ValueLimits", "ValueShape", "ValueType",
-    "Verdict", "WaitsForEarlierVersion", "Watches", "WebClient", "WebClientKeys", "WebCredentials",
-    "WireCounts", "Witness", "Write", "WriteError", "WriteGuard", "WrittenValues", "apply_limit",
-    "as_singles", "backoff_of", "ber", "certificate_files", "close_once", "command_limits", "confirm_request",
-    "current_environment", "deadband_of", "decode_text", "defaults", "device_layout", "echo", "emit",
-    "encode_text", "fault", "first_few", "format_count", "format_ranges", "generator_for", "has_lost_role",
-    "host_port", "inhibition_check", "is_name", "is_same_value", "is_withdrawn", "json_option",
-    "layouts_by_scan", "lazy_part", "limits_of", "link_of_config", "link_of_options", "link_report",
-    "load_client_context", "no_claims", "open_once", "open_tls", "pair_problems", "part_of", "per_template",
-    "quality", "raise_first", "raise_if_cancelled", "ranges_of", "raw_connection", "read_bounded",
-    "reject_if_inhibited", "report_clock", "report_lost_events", "rfc3339", "scan_layouts", "select_page",
-    "server_report", "shortest_singles", "station_command", "step_connect", "step_listen", "step_open_port",
-    "stream_opener", "tls_files", "write_outcome",
+    "Attempt", "Backoff", "BackpressureBuffer", "Batch", "BatchCause", "BatchKind", "BoardFirmware",
+    "BrowsePage", "BrowseParameter", "BrowseQuery", "BrowseTarget", "Browser", "Candidate", "CaseCodec",
+    "CertificateUse", "Claim", "ClientConnection", "Clock", "CloseCause", "Column", "Command",
+    "CommandExecutor", "CommandResult", "CommandService", "CommandSlots", "CommandTarget",
+    "CommitAcknowledger", "CommittingDestination", "CompileLink", "CompileServer", "CompiledLink",
+    "CompiledServer", "ConcurrentLink", "ConditionalDriver", "ConfigError", "ConfirmationFollows",
+    "ConnectionTest", "ControllerPlan", "ControllerScan", "ControllerTarget", "CountingTransport",
+    "CurrentValueLink", "CustomValidator", "CycleEstimate", "DateForm", "DeliveryEntry", "DeliveryQueue",
+    "Demote", "DestinationModel", "Device", "DeviceCommands", "DeviceDiscoveryDriver", "DeviceHealth",
+    "DeviceReader", "DeviceReport", "DeviceSocket", "DeviceSpec", "DeviceState", "DiscoveredDevice",
+    "DiscoveredTagsCallback", "DiscoveryDeferredError", "Document", "DocumentArchive", "DocumentDestination",
+    "DocumentIntake", "DocumentKind", "DocumentModels", "DocumentSource", "Draft", "DraftDevice", "DraftTag",
+    "DrainingDriver", "DriverModels", "DriverPlugin", "DropReason", "Duration", "Endpoint", "EventBatcher",
+    "EventFeed", "Explainer", "Exposed", "ExposedPoint", "Exposure", "FilePosition", "FileRef", "FindValue",
+    "Finding", "FirmwareDriver", "FirmwareLink", "FirmwareOrder", "FirmwareState", "FirmwareStep",
+    "FirmwareUpdates", "FirmwareWait", "FormHints", "FrameLog", "GatewayError", "HandingOverDriver",
+    "HashedFirmwareLink", "HistoryPage", "HistoryQuery", "HoldQueue", "Host", "HostPort", "IgnoredInput",
+    "IgnoringLink", "ImportFormat", "InheritingDriver", "KeepsFiles", "Launch", "Layout", "Limit", "Line",
+    "LineDemand", "LineQueue", "Link", "LinkDriver", "LinkError", "LinkReport", "LinkSpec", "LinkState",
+    "LinkWithWarnings", "Listener", "LocalLink", "LocalProtocolError", "LogsEvents", "LostValues",
+    "MakeBrowser", "MakeDestination", "MakeSource", "MapDiscovery", "MessageLink", "Model", "NamedReader",
+    "NativeType", "Node", "NotSecret", "OnDemandDriver", "OnReading", "OnSending", "Operation",
+    "OrderedDestination", "OrderedFirmwareDriver", "Outcome", "OutgoingDocument", "Output", "ParseErrorLog",
+    "ParsingDestination", "PastValues", "Point", "PointDescription", "PointKind", "PointServer",
+    "PointTraits", "PolledController", "PolledLink", "Polling", "Port", "Problem", "Pump", "Quality",
+    "QueueLevel", "QueueLimit", "RandomAccessArchive", "Read", "ReadBack", "Reading", "ReadsDevices",
+    "ReadsHistory", "Receipt", "Reconnect", "Recurrence", "RejectingSource", "RejectionCause",
+    "RejectionStoringDestination", "Remark", "RemoteProtocolError", "ReportedPoints", "ReportingLink",
+    "RestoredWhen", "ResumePositions", "ResumingDriver", "RoundingTarget", "Rs485Mode", "Scale", "ScaleTable",
+    "ScanClass", "ScanCost", "ScanRepeater", "ScanningLink", "ScheduledLink", "Secret", "SecretEntries",
+    "SecretInUrl", "SelectTarget", "SerialLine", "SerialOpener", "SerialSettings", "ServerEventLog",
+    "ServerLink", "ServerModels", "Session", "SharedLineLink", "SharedLinkState", "SimulatedSite",
+    "SimulatedValues", "Sink", "Site", "Size", "SizedChunks", "Snapshot", "SourceFilteringLink",
+    "SourceModel", "Step", "StepDetails", "StorageError", "StoredCertificate", "SystemClock", "Tag",
+    "TagDiscoveryDriver", "TagReader", "TagSpec", "TakingOverDriver", "TcpOpener", "Tester", "Timetable",
+    "TlsFiles", "TrustStore", "UdpOpener", "UnmappedPoints", "UplinkIntakes", "UsesGate", "UsesWrittenValues",
+    "Validate", "ValidatingTarget", "Value", "ValueForm", "ValueHoldingDriver", "ValueLimits", "ValueShape",
+    "ValueType", "Verdict", "WaitsForEarlierVersion", "Watches", "WebClient", "WebClientKeys",
+    "WebCredentials", "WireCounts", "Witness", "Write", "WriteError", "WriteGuard", "WrittenValues",
+    "apply_limit", "as_singles", "backoff_of", "ber", "canonical_port", "certificate_files", "close_once",
+    "command_limits", "confirm_request", "current_environment", "deadband_of", "decode_text", "defaults",
+    "device_layout", "echo", "emit", "encode_text", "fault", "first_few", "format_count", "format_ranges",
+    "generator_for", "has_lost_role", "host_port", "inhibition_check", "is_name", "is_same_value",
+    "is_withdrawn", "json_option", "layouts_by_scan", "lazy_part", "limits_of", "link_of_config",
+    "link_of_options", "link_report", "load_client_context", "no_claims", "open_once", "open_tls",
+    "pair_problems", "part_of", "per_template", "quality", "raise_first", "raise_if_cancelled", "ranges_of",
+    "raw_connection", "read_bounded", "reject_if_inhibited", "report_clock", "report_lost_events", "rfc3339",
+    "scan_layouts", "select_page", "server_report", "shortest_singles", "station_command", "step_connect",
+    "step_listen", "step_open_port", "stream_opener", "tls_files", "write_outcome",
 ]  # fmt: skip

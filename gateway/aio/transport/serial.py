@@ -23,8 +23,9 @@ import serial
 from gateway.aio.tasks.blocking_call import BlockingCall
 from gateway.aio.transport import rs485
 from gateway.aio.transport.pump import Pump
-from gateway.aio.transport.rs485 import Rs485
+from gateway.aio.transport.rs485 import make_rs485
 from gateway.aio.transport.serial_transport import SerialTransport
+from gateway.config.keys.lines import Rs485Mode
 from gateway.config.permissions import group_name, is_container, user_name
 from gateway.core.clock import Clock
 from gateway.core.errors import PortInUseError
@@ -61,7 +62,7 @@ class SerialOpener:
         line: SerialLine,
         *,
         clock: Clock,
-        rs485: Rs485 | None = None,
+        rs485: Rs485Mode | None = None,
         marks_errors: bool = False,
     ) -> None:
         """Store the settings.
@@ -72,7 +73,7 @@ class SerialOpener:
         self._port: Final = port
         self._line: Final = line
         self._clock: Final = clock
-        self._rs485: Final = rs485
+        self._rs485: Final = make_rs485(rs485)
         self._marks_errors: Final = marks_errors
         self._had_hangup = False  # whether HUPCL was cleared for a reopening, and must be set again
         self._opening: Final = BlockingCall(f"open {port}", self._open_port)

@@ -58,12 +58,14 @@ def canonical_port(port: str) -> str:
     return f"serial {os.path.realpath(port)}"
 
 
-Line: TypeAlias = Annotated[
+SerialSettings: TypeAlias = Annotated[
     SerialLine,
     PlainValidator(serial_line),
     WithJsonSchema({"type": "string", "pattern": f"^{_LINE.pattern}$"}),
 ]
+"""The type of a key such as `serial: 19200-8E1`. Its value is a `SerialLine`."""
 Port: TypeAlias = Annotated[str, PlainValidator(_port), WithJsonSchema({"type": "string", "pattern": "^/"})]
+"""The type of a key with the path of a serial port."""
 
 
 class Rs485Mode(Model):
