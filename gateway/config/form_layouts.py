@@ -69,7 +69,11 @@ DEVICE: Final = FormHints(
     common=("link", "description"),
     refers={"link": ("link",)},
     hidden=("host",),
-    groups={MONITORING: ("enabled", "sleeps", "demote", "alarm"), LINK_OVERRIDES: ("timestamps",)},
+    groups={
+        MONITORING: ("enabled", "sleeps", "demote", "alarm"),
+        "Consumption": ("flat", "meter_number"),
+        LINK_OVERRIDES: ("timestamps",),
+    },
     labels={
         "demote": "Offline detection",
         "alarm": "Alarm when silent",

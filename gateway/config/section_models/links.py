@@ -190,6 +190,16 @@ class Device(Model):
     )
     enabled: bool = Field(True, description=_ENABLED_DESCRIPTION)
     sleeps: bool = Field(False, description=_SLEEPS_DESCRIPTION)
+    flat: Text = Field(
+        "",
+        max_length=100,
+        description="The flat that is billed for its meters. Default: the device is a flat.",
+    )
+    meter_number: Text = Field(
+        "",
+        max_length=40,
+        description="The number on the meter. Default: the value of its tag `serial-number`.",
+    )
     uid: Name | None = Field(None, description=UID_DESCRIPTION)
 
     def problems(self) -> Iterable[Problem]:
@@ -206,6 +216,12 @@ class Device(Model):
     def may_sleep(self) -> bool:
         """Return whether the device has `sleeps: true`. A plug-in may use that key otherwise."""
         return self.sleeps is True and type(self).model_fields["sleeps"].description == _SLEEPS_DESCRIPTION
+
+    def billing_keys(self) -> dict[str, str]:
+        """Return the keys `flat` and `meter_number`, unless a plug-in uses them otherwise."""
+        own, common = type(self).model_fields, Device.model_fields
+        keys = [key for key in ("flat", "meter_number") if own[key].description == common[key].description]
+        return {key: getattr(self, key) for key in keys}
 
     def polls_total(self, tag: Tag) -> bool:  # noqa: ARG002 - used by subclasses
         """Return whether a counter without a scan class is updated only when the gateway asks for it."""

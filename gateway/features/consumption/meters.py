@@ -148,7 +148,7 @@ def _kind(medium: str, direction: str, quantity: str, entries: Sequence[_Entry])
     if medium in {"", "other"}:
         title = f"{'Other meters' if medium else 'Counters'} in {unit}".removesuffix(" in ")
     else:
-        title = (quantity if quantity in _SECONDARY else medium).capitalize()
+        title = (quantity if quantity in _SECONDARY else medium).capitalize().replace("-", " ")
     details = sum(map(_is_detail, entries))
     return Kind(
         key="-".join(filter(None, [medium or "counter", direction, unit.replace("³", "3")])),

@@ -38,7 +38,8 @@ def _is_same_device(before: DeviceSpec, now: DeviceSpec) -> bool:
 
 
 def _bare_device(device: DeviceSpec) -> DeviceSpec:
-    model = device.model.model_copy(update={"description": "", "attributes": {}, "alarm": None, "uid": None})
+    bare: dict[str, object] = {"description": "", "attributes": {}, "alarm": None, "uid": None}
+    model = device.model.model_copy(update=bare | dict.fromkeys(device.model.billing_keys(), ""))
     return msgspec.structs.replace(device, model=model, tags={}, attributes={}, uids=NO_UIDS)
 
 

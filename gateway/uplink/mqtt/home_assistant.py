@@ -88,7 +88,7 @@ def build_discovery(
 
 
 def _medium(tag: Tag) -> str:
-    return "" if tag.has_own_meter_key or tag.meter is None else tag.meter.medium
+    return "" if tag.has_own_meter_key or tag.meter is None else tag.meter.medium.removeprefix("hot-")
 
 
 def _counting(site: Site, tag: Tag, point: Point, layout: Layout) -> Counting:
