@@ -12,6 +12,7 @@ from drivers.logix.variable import STRUCTURES, DataType, Variable, parse_type
 from drivers.logix.wire.paths import TagPath, parse_route, parse_tag
 from drivers.logix.wire.types import BY_NAME
 from gateway.config.form_hints import NETWORK, FormHints
+from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
@@ -217,4 +218,4 @@ class LogixTag(Tag):
             yield Problem(("write",), f"write: for {data_type}", "a tag for each member or element to write")
 
 
-MODELS: Final = DriverModels(link=LogixLink, device=Device, tag=LogixTag)
+MODELS: Final = DriverModels(link=LogixLink, device=HeartbeatDevice, tag=LogixTag)

@@ -14,12 +14,13 @@ from drivers.modbus.link import AUTO, NETWORK, SERIAL_FRAMING, ModbusLink
 from drivers.modbus.polling.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.polling.device_scan import Device, Scan
 from drivers.modbus.polling.driver import ModbusDriver
-from drivers.modbus.polling.heartbeat import Heartbeat, WatchdogCounter
+from drivers.modbus.polling.heartbeat import WatchdogCounter
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.parallel import build_probe_reads
-from drivers.modbus.polling.scan_parts import ScanCompiler, ScanParts, device_model, tag_model
+from drivers.modbus.polling.scan_parts import ScanCompiler, ScanParts, device_model, read_options, tag_model
 from drivers.modbus.polling.scratch import ScratchWrite
-from drivers.modbus.polling.write_targets import WriteTargets
+from drivers.modbus.polling.write import WriteTarget
+from drivers.modbus.polling.write_targets import WriteTargets, heartbeat_target
 from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
 from drivers.modbus.wire.pdu import ADDRESS_COUNT
@@ -48,6 +49,7 @@ class LinkParts(msgspec.Struct, frozen=True):
     scans: tuple[ScanParts, ...]
     problems: tuple[Problem, ...]
     tls: ssl.SSLContext | None = None
+    heartbeats: Mapping[str, WriteTarget] = {}  # by device
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
@@ -114,7 +116,9 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
         compiled += compiler.compile(device, problems)
     problems += read_write_checks.scratch_problems(devices)
     tls, tls_problems = open_tls(link, _link(link))
-    return LinkParts(link, tuple(compiled), (*problems, *tls_problems), tls)
+    return LinkParts(
+        link, tuple(compiled), (*problems, *tls_problems), tls, _heartbeat_targets(link, devices)
+    )
 
 
 def _first_scans(name: str, link: ModbusLink, members: Sequence[ScanParts]) -> list[int]:
@@ -172,13 +176,12 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
         endpoint=transport.make_endpoint(parts.link.name, link, clock=clock, tls=parts.tls),
         session=transport.make_session(link),
         scans=scans,
-        writes=WriteTargets(parts.scans),
+        writes=WriteTargets(parts.scans, parts.heartbeats),
         sink=sink,
         clock=clock,
         timeout_ns=link.timeout_ns,
         gap_ns=link.gap_ns,
         pause_after_connect_ns=link.pause_after_connect_ns,
-        heartbeats=tuple(_heartbeats({part.device.name: part.device for part in parts.scans}.values())),
         is_network=link.transport in NETWORK,
         parallel_reads=_parallel_reads(parts) if link.max_in_flight == AUTO else (),
         inquiries=tuple(
@@ -294,24 +297,17 @@ def _counter(spec: DeviceSpec) -> WatchdogCounter | None:
     )
 
 
-def _heartbeats(devices: Iterable[DeviceSpec]) -> Iterable[Heartbeat]:
-    for spec in devices:
-        model = device_model(spec)
-        if model.heartbeat is not None:
-            heartbeat = model.heartbeat
-            yield Heartbeat(
-                device=spec.name,
-                unit=model.unit,
-                table=heartbeat.at.table,
-                start=heartbeat.at.offset,
-                every_ns=heartbeat.every_ns,
-                first=heartbeat.first,
-                last=heartbeat.last,
-                uses_read_write=model.write_function == "read_write",
-            )
-
-
 # --- writing -----------------------------------------------------------------------------------------------
+
+
+def _heartbeat_targets(link: LinkSpec, devices: Sequence[DeviceSpec]) -> dict[str, WriteTarget]:
+    """Return the target of each heartbeat that has an address instead of a tag, by device."""
+    models = {device.name: device_model(device) for device in devices}
+    return {
+        name: heartbeat_target(model, model.heartbeat.at, read_options(_link(link), model))
+        for name, model in models.items()
+        if model.heartbeat is not None and model.heartbeat.at is not None
+    }
 
 
 def _watch_problems(device: DeviceSpec) -> Iterable[Problem]:

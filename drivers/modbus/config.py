@@ -15,6 +15,7 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.expect import ExpectedValues
+from gateway.config.keys.heartbeat import OWN_ADDRESS, TAG_DESCRIPTION, Heartbeat, heartbeat_problems
 from gateway.config.model import Model, Name
 from gateway.config.models import Device
 from gateway.config.parsing.scalars import format_value
@@ -67,26 +68,33 @@ class Watch(Model):
     )
 
 
-class Beat(Model):
-    """A heartbeat: a register or coil that the gateway changes periodically."""
+class Beat(Heartbeat):
+    """A heartbeat: a tag, register or coil that the gateway changes periodically."""
 
-    at: At = Field(description="A holding register that counts up, or a coil that toggles.")
-    every_ns: Annotated[int, Duration("100ms", "1h")] = Field(
-        alias="every", description="Interval between writes."
+    form_hints: ClassVar[FormHints] = FormHints(common=("tag", "at", "every"))
+
+    tag: Name | None = Field(None, description=TAG_DESCRIPTION)
+    at: At | None = Field(
+        None,
+        description="Instead of a tag: a holding register or a coil, which is never read. The device's "
+        "`shift` does not apply.",
     )
-    first: int = Field(
-        0,
-        ge=0,
-        le=0xFFFF,
-        description="First value of the register. The count wraps around to it after the last value.",
-    )
-    last: int = Field(0xFFFF, ge=1, le=0xFFFF, description="Last value of the register.")
+
+    def written_tag(self) -> str:
+        return self.tag or OWN_ADDRESS
+
+    def describe_output(self) -> str:
+        return self.tag or str(self.at)
+
+    def has_bit_address(self) -> bool:
+        return self.at is not None and self.at.table.has_bits
 
     def problems(self) -> Iterable[Problem]:
-        if not self.at.table.is_writable:
+        yield from super().problems()
+        if (self.tag is None) == (self.at is None):
+            yield Problem((), "both tag and at" if self.tag else "neither tag nor at", "one of them")
+        elif self.at is not None and not self.at.table.is_writable:
             yield Problem(("at",), f"{self.at}", "a writable address: a coil or holding register")
-        if self.first >= self.last:
-            yield Problem(("first",), f"first {self.first} and last {self.last}", "first less than last")
 
 
 class Scratch(Model):
@@ -106,10 +114,13 @@ class Expect(ExpectedValues):
 
     def applies_to(self, tag: ModbusTag) -> bool:
         """Return whether the tag is read or written at a covered address."""
-        span, addresses = self.covers, (tag.at, *(tag.write.addresses.values() if tag.write else ()))
-        return span is None or any(
-            at.table is span.table and span.first - tag.count < at.offset <= span.last for at in addresses
-        )
+        addresses = (tag.at, *(tag.write.addresses.values() if tag.write else ()))
+        return any(self.covers_any(at, tag.count) for at in addresses)
+
+    def covers_any(self, at: Address, count: int) -> bool:
+        """Return whether one of `count` addresses from `at`, before `shift`, is covered."""
+        span = self.covers
+        return span is None or (at.table is span.table and span.first - count < at.offset <= span.last)
 
 
 class ModbusDevice(Device):
@@ -125,9 +136,7 @@ class ModbusDevice(Device):
                 yield Problem(("expect", name, "at"), str(entry.at), "a holding or input register")
         if self.scratch is not None and self.scratch.at.table is not Table.HOLDING_REGISTERS:
             yield Problem(("scratch", "at"), str(self.scratch.at), "a holding register")
-        if self.heartbeat is not None:
-            for problem in self.heartbeat.problems():
-                yield Problem(("heartbeat", *problem.path), problem.found, problem.expected)
+        yield from heartbeat_problems(self.heartbeat)
 
     unit: int = Field(
         ge=0, le=255, description="Unit identifier, 0 to 255; many TCP servers expect 1 or 255."
@@ -184,8 +193,8 @@ class ModbusDevice(Device):
     )
     heartbeat: Beat | None = Field(
         None,
-        description="A register or coil that the gateway changes periodically, so that the device can tell "
-        "that the gateway is alive.",
+        description="A tag, register or coil that the gateway changes periodically, so that the device can "
+        "tell that the gateway is alive.",
     )
     write_function: Literal["auto", "single", "multiple", "read_write"] = Field(
         "auto",
@@ -214,9 +223,6 @@ class ModbusDevice(Device):
         first, *others = entry.allowed
         is_ratio = name == "transformer-ratios" and self.ct_ratio % 1 == 0 and self.ct_ratio not in first
         return ((*first, int(self.ct_ratio)) if is_ratio else first, *others)
-
-    def heartbeat_output(self) -> str:
-        return "" if self.heartbeat is None else str(self.heartbeat.at)
 
     def poll_output(self) -> str:
         return "" if self.scratch is None else f"{self.scratch.value} to {self.scratch.at}"

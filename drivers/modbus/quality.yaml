@@ -156,7 +156,7 @@ faults:
     remedy: "Set `timeout` above the device's longest response time."
     why: "serial lines have no transaction identifiers"
   a device that responds but has stopped working is stale: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
-  heartbeat for the device: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
+  heartbeat for the device: {status: done, proof: [tests/conformance/test_heartbeats.py]}
   timeouts that adapt to the device: {status: done, proof: [tests/drivers/modbus/polling/test_driver_vigil.py]}
   a device that fails to respond only at some addresses: {status: todo, kind: defect, why: "the device is treated as dead; the gateway can locate a bad address only if the device rejects the request"}
   a serial server tells a repeated write from its echo:

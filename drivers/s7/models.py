@@ -15,6 +15,7 @@ from drivers.s7.data_types import CODES, DataType, parse_type
 from drivers.s7.variable import NUMBERED_AREAS, Area, Variable
 from gateway.config.form_hints import DATA_FORMAT, LIMITS, MONITORING, FormHints
 from gateway.config.keys.expect import ExpectedValues
+from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
@@ -167,11 +168,11 @@ class S7Expect(ExpectedValues):
     )
 
 
-class S7Device(Device):
+class S7Device(HeartbeatDevice):
     """A group of variables in the link's controller."""
 
     form_hints: ClassVar[FormHints] = FormHints(
-        groups={MONITORING: ("enabled", "expect")}, labels={"expect": "Expected values"}
+        groups={MONITORING: ("enabled", "heartbeat", "expect")}, labels={"expect": "Expected values"}
     )
 
     expect: dict[Name, S7Expect | None] = Field(

@@ -19,6 +19,7 @@ from gateway.config.document_models import DestinationModel, SourceModel
 from gateway.config.draft import PLACEHOLDER_HOST, Draft, DraftDevice, DraftTag, Remark
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.certificate_keys import certificate_files, pair_problems
+from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.lines import Port, Rs485Mode, SerialSettings, canonical_port
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.web_client import WebClientKeys
@@ -267,12 +268,12 @@ __all__ = [
     "EventFeed", "Explainer", "Exposed", "ExposedPoint", "Exposure", "FilePosition", "FileRef", "FindValue",
     "Finding", "FirmwareDriver", "FirmwareLink", "FirmwareOrder", "FirmwareState", "FirmwareStep",
     "FirmwareUpdates", "FirmwareWait", "FormHints", "FrameLog", "GatewayError", "HandingOverDriver",
-    "HashedFirmwareLink", "HistoryPage", "HistoryQuery", "HoldQueue", "Host", "HostPort", "IgnoredInput",
-    "IgnoringLink", "ImportFormat", "InheritingDriver", "KeepsFiles", "Launch", "Layout", "Limit", "Line",
-    "LineDemand", "LineQueue", "Link", "LinkDriver", "LinkError", "LinkReport", "LinkSpec", "LinkState",
-    "LinkWithWarnings", "Listener", "LocalLink", "LocalProtocolError", "LogsEvents", "LostValues",
-    "MakeBrowser", "MakeDestination", "MakeSource", "MapDiscovery", "MessageLink", "Model", "NamedReader",
-    "NativeType", "Node", "NotSecret", "OnDemandDriver", "OnReading", "OnSending", "Operation",
+    "HashedFirmwareLink", "HeartbeatDevice", "HistoryPage", "HistoryQuery", "HoldQueue", "Host", "HostPort",
+    "IgnoredInput", "IgnoringLink", "ImportFormat", "InheritingDriver", "KeepsFiles", "Launch", "Layout",
+    "Limit", "Line", "LineDemand", "LineQueue", "Link", "LinkDriver", "LinkError", "LinkReport", "LinkSpec",
+    "LinkState", "LinkWithWarnings", "Listener", "LocalLink", "LocalProtocolError", "LogsEvents",
+    "LostValues", "MakeBrowser", "MakeDestination", "MakeSource", "MapDiscovery", "MessageLink", "Model",
+    "NamedReader", "NativeType", "Node", "NotSecret", "OnDemandDriver", "OnReading", "OnSending", "Operation",
     "OrderedDestination", "OrderedFirmwareDriver", "Outcome", "OutgoingDocument", "Output", "ParseErrorLog",
     "ParsingDestination", "PastValues", "Point", "PointDescription", "PointKind", "PointServer",
     "PointTraits", "PolledController", "PolledLink", "Polling", "Port", "Problem", "Pump", "Quality",

@@ -177,6 +177,7 @@ class Core:
         )
         gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
+        self._heartbeats: Final = gatekeeper.heartbeats
         self.slow_commands: Final = gatekeeper.slow
         self._unfinished_commands: Final = gatekeeper.unfinished
         self._alarm: Final = DeadlineTimer(
@@ -346,6 +347,7 @@ class Core:
         self.overrides.apply_to_hub()
         self._overlaps.apply(Overlaps(site, compiled.expressions, compiled.links), compiled.writables)
         self.commands.set_rules(site, layouts, compiled.writables)
+        self._heartbeats.apply(site, self.links.target_of)
         self.hub.pace.has_command_rules = bool(site.commands)
         self.earlier_events.send_new_points()
 
@@ -422,6 +424,7 @@ class Core:
 
     async def stop(self) -> None:
         """Stop the links, save the counters and server events, and flush the journal."""
+        self._heartbeats.close()
         self.written.close()
         self.hub.derived.begin_stop()
         await self.links.stop(timeout_s=LINKS_STOP_S)

@@ -59,6 +59,7 @@ from gateway.cluster.settings.storage import EtcdSection, NatsSection, S3Section
 from gateway.config.document_models import DestinationModel, DocumentRoute, SourceModel
 from gateway.config.keys.alarms import AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm, TagAlarm
 from gateway.config.keys.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
+from gateway.config.keys.heartbeat import TagHeartbeat
 from gateway.config.keys.journal import HistorySection, JournalSection
 from gateway.config.keys.lines import Rs485Mode
 from gateway.config.keys.meter_key import MeterKey
@@ -118,7 +119,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         GatewaySection, HttpSection, HttpCaller, JournalSection, HistorySection, ClusterSection, CacheSection,
         AnalyzeSection, FleetSection, FleetProxy, FleetShare, FleetServer, FleetWebhook,
         DocumentsSection, SourceModel, DestinationModel, DocumentRoute,
-        Link, Reconnect, Rs485Mode, ScanSection, Device, Demote, Tag, Write, PulsedWrite,
+        Link, Reconnect, Rs485Mode, ScanSection, Device, Demote, TagHeartbeat, Tag, Write, PulsedWrite,
         HomeAssistantTag, MeterKey, VirtualTag,
         BrokerUplink, MqttUplink, SparkplugUplink, Backoff, Limits, HomeAssistant,
         BatchingModel, Batching, SqlUplink, PostgresUplink, MysqlUplink,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -13,21 +12,18 @@ from drivers.modbus.polling.commands import Commands
 from drivers.modbus.polling.connection import ConnectionHistory
 from drivers.modbus.polling.connection_watch import ConnectionWatch
 from drivers.modbus.polling.device_scan import ReadJob, Scan
-from drivers.modbus.polling.heartbeat import Heartbeat
 from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.link_load import LinkLoad
-from drivers.modbus.polling.output import outcome_of
 from drivers.modbus.polling.parallel import OVERLOAD_EVENTS, AutomaticParallelism
 from drivers.modbus.polling.request_queue import ConnectionPhase, RequestQueue
 from drivers.modbus.polling.requests import URGENT_MAX, Reply, Request
 from drivers.modbus.polling.scanning import Scanning
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.transport import AnySession
-from drivers.modbus.wire.client import ClientSession, Event, ExceptionResponse, Lost, Response, TimedOut
+from drivers.modbus.wire.client import ClientSession, Event, Lost, TimedOut
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
-from gateway.aio.transport.device_socket import Attempt
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.contracts.gated_driver import WriteGuard
@@ -63,7 +59,6 @@ class ModbusDriver:
         timeout_ns: int,
         gap_ns: int = 0,
         pause_after_connect_ns: int = 0,
-        heartbeats: Sequence[Heartbeat] = (),
         inquiries: Sequence[IdentityInquiry] = (),
         is_network: bool = True,
         parallel_reads: Sequence[bytes] = (),
@@ -84,7 +79,6 @@ class ModbusDriver:
         self._pause_after_connect_ns = pause_after_connect_ns
         self._guard: Final = WriteGuard()
         self.use_gate: Final = self._guard.use_gate
-        self._heartbeats: Final = tuple(heartbeats)
         self._inquiries: Final = {inquiry.device.name: inquiry for inquiry in inquiries}
         self._connections: Final = (
             ConnectionHistory(endpoint.traffic, session.counters) if is_network else None
@@ -344,15 +338,13 @@ class ModbusDriver:
             self.endpoint.fail(error)
 
     def _tick(self, now_ns: int) -> None:
-        """Start due scans, heartbeats and retries of busy devices."""
+        """Start due scans and retries of busy devices."""
         if self.scanning.advance_by_ns is not None:
             self.scanning.advance()
         self._queue.on_deadline(now_ns)
         if self._watch is not None:
             self._watch.check(now_ns)
         self.scanning.start(self.scanning.schedule.due(now_ns), now_ns)
-        if self._heartbeats:
-            self._send_heartbeats(now_ns)
         self._queue.fill(now_ns)
         if self._queue.phase is ConnectionPhase.UP or self._queue:
             self.endpoint.wake()
@@ -363,34 +355,8 @@ class ModbusDriver:
         for other_ns in (self._queue.deadline_ns(), self.scanning.advance_by_ns):
             if other_ns is not None and (deadline_ns is None or other_ns < deadline_ns):
                 deadline_ns = other_ns
-        for heartbeat in self._heartbeats:
-            deadline_ns = heartbeat.due_ns if deadline_ns is None else min(deadline_ns, heartbeat.due_ns)
         if self._timer is not None:
             self._timer.set(deadline_ns)
-
-    # Heartbeats
-
-    def _send_heartbeats(self, now_ns: int) -> None:
-        for heartbeat in self._heartbeats:
-            if now_ns < heartbeat.due_ns:
-                continue
-            heartbeat.due_ns = now_ns + heartbeat.every_ns  # missed heartbeats are skipped
-            if self._guard.is_read_only():
-                continue
-            device = self.units.get(heartbeat.device)
-            if self._queue.phase is ConnectionPhase.LOST or (
-                device is not None and device.health.is_backing_off(now_ns)
-            ):
-                continue
-            if self._queue.urgent.has_capacity():
-                attempt = Attempt(self._queue.timeout_ns / 1e9)
-                future = self._queue.urgent.add(
-                    heartbeat.unit, heartbeat.request(), heartbeat.due_ns, self._guard.is_read_only, attempt
-                )
-                future.add_done_callback(partial(_end_attempt, attempt))
-                future.add_done_callback(partial(_report_heartbeat_result, heartbeat))
-            else:
-                heartbeat.record_result(f"the link's queue is full ({URGENT_MAX} requests)")
 
     # Status and operator requests
 
@@ -487,15 +453,3 @@ class ModbusDriver:
         if unit is not None and unit.health.is_demoted:
             return unit.health.reason or "the device is not responding"
         return ""
-
-
-def _end_attempt(attempt: Attempt, reply: asyncio.Future[Reply]) -> None:
-    if not reply.cancelled() and isinstance(reply.result(), Response | ExceptionResponse):
-        attempt.mark_answered()
-    attempt.end()
-
-
-def _report_heartbeat_result(heartbeat: Heartbeat, future: asyncio.Future[Reply]) -> None:
-    if not future.cancelled():
-        event = future.result()
-        heartbeat.record_result("" if isinstance(event, Response) else outcome_of(event)[1])

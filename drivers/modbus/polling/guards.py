@@ -8,7 +8,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from drivers.modbus.config import ModbusDevice
+from drivers.modbus.address import Address
+from drivers.modbus.config import Expect, ModbusDevice
 from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import Field
 from drivers.modbus.planner import Block, Options, Span
@@ -84,13 +85,22 @@ def expectations(device: ModbusDevice, tags: Sequence[ModbusTag], options: Optio
         if entry is None:
             continue
         if columns := frozenset(column for column, tag in enumerate(tags) if entry.applies_to(tag)):
-            span = Span(entry.at.table, entry.at.offset + device.shift, len(entry.values))
-            yield Expectation(
-                span,
-                columns,
-                ExpectedWords(name, str(span), device.expected_words(name, entry)),
-                _obstacle(span, options),
-            )
+            yield _expectation(device, name, entry, columns, options)
+
+
+def address_expectations(device: ModbusDevice, at: Address, options: Options) -> Iterator[Expectation]:
+    """Yield the entries of `expect` that cover an address to which `shift` does not apply."""
+    for name, entry in device.expect.items():
+        if entry is not None and entry.covers_any(Address(at.table, at.offset - device.shift), 1):
+            yield _expectation(device, name, entry, frozenset(), options)
+
+
+def _expectation(
+    device: ModbusDevice, name: str, entry: Expect, columns: frozenset[int], options: Options
+) -> Expectation:
+    span = Span(entry.at.table, entry.at.offset + device.shift, len(entry.values))
+    words = ExpectedWords(name, str(span), device.expected_words(name, entry))
+    return Expectation(span, columns, words, _obstacle(span, options))
 
 
 def distant_factors(tags: Sequence[ModbusTag], fields: Fields, options: Options) -> list[DistantFactors]:

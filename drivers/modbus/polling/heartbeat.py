@@ -1,4 +1,4 @@
-"""Liveness in both directions: a device counter that the gateway watches, and a heartbeat that it writes."""
+"""A device's own heartbeat: a counter that the gateway watches."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ from typing import Final
 
 import msgspec
 
-from drivers.modbus.wire import pdu
-from drivers.modbus.wire.pdu import Table
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
@@ -78,57 +76,3 @@ def stale(batch: Batch) -> Batch:
         else q.worst(quality, FROZEN)
     )
     return msgspec.structs.replace(batch, quality=worse)
-
-
-class Heartbeat:
-    """A counting register or toggling coil that shows the device that the gateway is alive."""
-
-    def __init__(
-        self,
-        *,
-        device: str,
-        unit: int,
-        table: Table,
-        start: int,
-        every_ns: int,
-        first: int,
-        last: int,
-        uses_read_write: bool = False,
-    ) -> None:
-        """`first` and `last` are the inclusive range of the register's values; they are
-        ignored for a coil.
-        """
-        self.device: Final = device
-        self.unit: Final = unit
-        self.every_ns: Final = every_ns
-        self.due_ns = 0  # monotonic time of the next write
-        self._table: Final = table
-        self._start: Final = start
-        self._first: Final = first
-        self._last: Final = last
-        self._uses_read_write: Final = uses_read_write
-        self._value = last
-        self._is_failing = False
-
-    def request(self) -> bytes:
-        """Advance the heartbeat value and return the write request for it."""
-        if self._table is Table.COILS:
-            self._value = not self._value
-            return pdu.write_single_coil(self._start, on=bool(self._value))
-        self._value = self._first if self._value >= self._last else self._value + 1
-        if self._uses_read_write:
-            data = self._value.to_bytes(2, "big")
-            return pdu.read_write_multiple_registers(
-                read_start=self._start, read_count=1, write_start=self._start, data=data
-            )
-        return pdu.write_single_register(self._start, self._value)
-
-    def record_result(self, error: str) -> None:
-        """Record the result of a write; `error` is empty on success. Only failure and recovery are logged."""
-        if bool(error) is self._is_failing:
-            return
-        self._is_failing = bool(error)
-        if error:
-            _log.warning("heartbeat write failed", extra={"device": self.device, "reason": error})
-        else:
-            _log.info("heartbeat writes succeed again", extra={"device": self.device})

@@ -69,6 +69,18 @@ def tag_model(spec: TagSpec) -> ModbusTag:
     return spec.model
 
 
+def read_options(link: ModbusLink, model: ModbusDevice) -> planner.Options:
+    """Return the limits of a device's reads."""
+    return planner.Options(
+        max_hole=link.max_hole if model.max_hole is None else model.max_hole,
+        max_registers=link.max_registers if model.max_registers is None else model.max_registers,
+        max_bits=link.max_bits if model.max_bits is None else model.max_bits,
+        forbidden=tuple(
+            planner.Span(span.table, span.first, span.last - span.first + 1) for span in model.forbid
+        ),
+    )
+
+
 class ScanCompiler:
     """Compiles the scans of one link's devices."""
 
@@ -80,7 +92,7 @@ class ScanCompiler:
     def compile(self, device: DeviceSpec, problems: list[Problem]) -> Iterator[ScanParts]:
         """Yield the scans of a device, and add a problem for each one that cannot be planned."""
         model = device_model(device)
-        options = self._options(model)
+        options = read_options(self._link, model)
         planned = per_template(
             device.tags, _plans, options, model.shift, repr((model.expect, model.ct_ratio))
         )
@@ -93,17 +105,6 @@ class ScanCompiler:
                     problems.append(Problem(device.path, str(error), expected))
                     continue
             yield ScanParts(device, self._scans[layout.scan], layout, *planned[layout.scan])
-
-    def _options(self, model: ModbusDevice) -> planner.Options:
-        link = self._link
-        return planner.Options(
-            max_hole=link.max_hole if model.max_hole is None else model.max_hole,
-            max_registers=link.max_registers if model.max_registers is None else model.max_registers,
-            max_bits=link.max_bits if model.max_bits is None else model.max_bits,
-            forbidden=tuple(
-                planner.Span(span.table, span.first, span.last - span.first + 1) for span in model.forbid
-            ),
-        )
 
     def _plan(self, device: DeviceSpec, layout: Layout, options: planner.Options) -> _Planned:
         """Return the plan, fields and guards of a layout. Raises ValueError if no plan is possible."""

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final
 
 import msgspec
 
 from drivers.modbus import decode, encode, field
+from drivers.modbus.address import Address
 from drivers.modbus.config import ModbusDevice
+from drivers.modbus.planner import Options
 from drivers.modbus.polling.columns import moved
-from drivers.modbus.polling.guards import Expectation
+from drivers.modbus.polling.guards import Expectation, address_expectations
 from drivers.modbus.polling.output import BitWrite, Output, WriteFunction
 from drivers.modbus.polling.scan_parts import ScanParts, device_model, tag_model
 from drivers.modbus.polling.write import ByPower, WriteTarget
 from drivers.modbus.scale import POWER_MAX, ScalePower
 from drivers.modbus.tag import ModbusTag, ModbusWrite
 from drivers.modbus.wire.pdu import Table
+from gateway.config.keys.heartbeat import OWN_ADDRESS
 from gateway.core.point import Value
 from gateway.core.values.scale import Scale
 
@@ -29,11 +32,15 @@ _BIT_WRITES: Final = {mode.value: mode for mode in BitWrite}
 class WriteTargets:
     """The write targets of a link, by device and tag."""
 
-    def __init__(self, scans: Iterable[ScanParts]) -> None:
+    def __init__(
+        self, scans: Iterable[ScanParts], heartbeats: Mapping[str, WriteTarget] | None = None
+    ) -> None:
+        """`heartbeats` has the results of `heartbeat_target`, by device."""
         self._scans: Final[dict[str, list[ScanParts]]] = {}
         for part in scans:
             self._scans.setdefault(part.device.name, []).append(part)
         self._cache: Final[dict[tuple[str, str], WriteTarget]] = {}  # at most one entry per writable tag
+        self._cache.update(((device, OWN_ADDRESS), target) for device, target in (heartbeats or {}).items())
         self._by_register: Final[dict[int, dict[int, list[Output]]]] = {}  # by unit and address
 
     @property
@@ -83,6 +90,23 @@ class WriteTargets:
         )
         self._cache[device, tag] = target
         return target
+
+
+def heartbeat_target(model: ModbusDevice, at: Address, options: Options) -> WriteTarget:
+    """Return the target of a heartbeat that has an address instead of a tag."""
+    data_type = field.DataType.BOOL if at.table.has_bits else field.DataType.UINT16
+    value_field = field.Field(type=data_type, start=at.offset)
+    function = WriteFunction.READ_WRITE if model.write_function == "read_write" else WriteFunction.SINGLE
+    return WriteTarget(
+        unit=model.unit,
+        table=at.table,
+        start=at.offset,
+        count=1,
+        encode=_encoder(value_field, low=None, high=None),
+        decode=_single_decoder(value_field, at.table),
+        outputs=(Output(unit=model.unit, table=at.table, start=at.offset, count=1, function=function),),
+        expectations=tuple(address_expectations(model, at, options)),
+    )
 
 
 def _target(model: ModbusDevice, tag: ModbusTag, value_field: field.Field) -> WriteTarget:

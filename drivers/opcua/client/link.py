@@ -17,6 +17,7 @@ from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, Method
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.certificate_keys import pair_problems
+from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.publish import Patterns
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
@@ -193,7 +194,7 @@ class OpcUaLink(Link):
         return Output.SESSION
 
 
-class OpcUaDevice(Device):
+class OpcUaDevice(HeartbeatDevice):
     """A device, which represents a part of the server's address space."""
 
     address_keys: ClassVar[tuple[str, ...]] = ("root",)

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.keys.heartbeat import OWN_ADDRESS, heartbeat_of
 from gateway.config.resolve.outlines import discovered_address, link_entry
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tags.device_tags import per_template
@@ -181,6 +182,17 @@ class FieldPoints:
             return False
         outputs = (*point.outputs, *point.found_at)
         return any(tag.model.also_sets(device.model, device.name, output) for output in outputs)
+
+    def heartbeat_sets(self, name: str, point: FieldPoint) -> bool:
+        """Return whether `name` is a heartbeat with its own address, which is an output of a stored point."""
+        device_name, _, tag = name.partition("/")
+        if tag != OWN_ADDRESS or not self.is_on_link(name, point.link):
+            return False
+        model = self.devices[device_name].model
+        if (heartbeat := heartbeat_of(model)) is None:  # a reload has removed it
+            return False
+        address = f"{model.station()} {heartbeat.describe_output()}"
+        return any(split_output(output)[0] == address for output in point.outputs)
 
     def _station(self, device: DeviceSpec) -> str:
         return self._link_specs[device.link].model.field_address_of(device.name, device.model)

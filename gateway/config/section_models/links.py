@@ -241,10 +241,6 @@ class Device(Model):
         """Return whether the ratio also applies to the tags of a built-in map."""
         return False
 
-    def heartbeat_output(self) -> str:
-        """Return the address to which the driver writes a heartbeat, or an empty string."""
-        return ""
-
     def poll_output(self) -> str:
         """Return what each poll writes to the device, such as "0 to hr:900", or an empty string."""
         return ""

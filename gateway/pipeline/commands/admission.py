@@ -265,7 +265,8 @@ class Admission:
             return rejection(f"{command.device} is offline: {offline}", RejectionCause.OFFLINE)
         return None
 
-    def _check_inhibit(self, command: Command) -> Rejection | None:
+    def check_inhibit(self, command: Command) -> Rejection | None:
+        """Return a rejection if the command's output is inhibited or blocked."""
         reason = self.inhibition(command.target)
         return rejection(reason, RejectionCause.INHIBITED) if reason else None
 
@@ -273,7 +274,7 @@ class Admission:
         self, command: Command, queue: Queue, *, has_response: bool = True
     ) -> Rejection | None:
         """Return a rejection if the point is inhibited, busy or selected."""
-        if (rejected := self._check_inhibit(command)) is not None:
+        if (rejected := self.check_inhibit(command)) is not None:
             return rejected
         if (rejected := self.queues.check(command, queue, has_response=has_response)) is not None:
             return rejected
@@ -331,7 +332,7 @@ class Admission:
         """Check a command again after a wait, as the configuration or the device's state may have changed."""
         command = entry.command
         rejected = (
-            entry.outdated or self.check_target_and_value(command, route) or self._check_inhibit(command)
+            entry.outdated or self.check_target_and_value(command, route) or self.check_inhibit(command)
         )
         if rejected is None and (rejected := self.check_online(command, is_queued=True)) and entry.turn:
             self._warn(_QUEUE_LOST)
@@ -351,7 +352,7 @@ class Admission:
 
     def recheck_after_audit(self, command: Command) -> Rejection | None:
         """Recheck inhibition and the deadline after the audit write, which can be slow."""
-        if (rejected := self._check_inhibit(command)) is not None:
+        if (rejected := self.check_inhibit(command)) is not None:
             return rejected
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
         if late_ns <= 0:

@@ -31,6 +31,7 @@ from gateway.core.values.point_kind import STEP_CODES, PointKind, PointTraits
 # Limit (Commands): Time for which a stalled connection to the broker may have held a command without a `ttl`.
 # Beyond: The command is `expired`, and health warns.
 HELD_NS_MAX: Final = 10_000_000_000
+HEARTBEAT_ISSUER: Final = "heartbeat"
 _ORDINARY_SILENCE_NS: Final = 5_000_000_000  # an idle connection is silent between its pings
 CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may be
 _SINGLE_PRECISION: Final = 2.0**-22  # relative error of a float32 in its shortest decimal form

@@ -137,8 +137,9 @@ class CommandDispatcher(MonitoredPart):
         )
 
     def health(self) -> ServiceHealth:
-        """Warn of recent commands that were lost to a stalled connection or to an overload."""
-        return ServiceHealth(warnings=self._gatekeeper.failures.warnings(), names_itself=True)
+        """Warn of rejected heartbeats, and of commands lost to a stalled connection or to an overload."""
+        warnings = (*self._gatekeeper.heartbeats.warnings(), *self._gatekeeper.failures.warnings())
+        return ServiceHealth(warnings=warnings, names_itself=True)
 
     def components(self) -> Iterable[Component]:
         """Return a component while a command has recently failed halfway."""

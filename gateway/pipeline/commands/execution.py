@@ -32,6 +32,7 @@ from gateway.pipeline.commands.audit import (
 )
 from gateway.pipeline.commands.authority import ROLE_LOST, is_in_term, late_check
 from gateway.pipeline.commands.checks import (
+    HEARTBEAT_ISSUER,
     Rejection,
     audit_failure,
     rejection,
@@ -179,7 +180,8 @@ class Execution:
         """
         gate = self._admission.gate
         term = gate.term
-        if wait_ns := gate.partner_writes.wait_ns(commands[0].device):
+        is_heartbeat = commands[0].issuer == HEARTBEAT_ISSUER  # a wait could trip the device's timer
+        if not is_heartbeat and (wait_ns := gate.partner_writes.wait_ns(commands[0].device)):
             await asyncio.sleep(wait_ns / 1e9)
             for command in commands:
                 if (late := self._admission.recheck_after_audit(command)) is not None:

@@ -51,6 +51,7 @@ from gateway.pipeline.commands.execution import (
     interrupted_result,
 )
 from gateway.pipeline.commands.groups import Groups
+from gateway.pipeline.commands.heartbeats import Heartbeats
 from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, Selections
 from gateway.pipeline.commands.sharing import IdSharing
@@ -135,6 +136,7 @@ class Gatekeeper:
         )
         self._last_bridge_rejections: dict[str, str] = {}  # bridge target → reason for its last rejection
         self.groups: Final = Groups(clock, self._admission, self._ledger, self._execution)
+        self.heartbeats: Final = Heartbeats(self._admission, self._execution, launch)
         self.command: Final = self._admission.command
         self.pacing: Final = self._admission.pacing
         self.outcomes: Final = self._ledger.outcomes

@@ -168,6 +168,13 @@ class OverrideTargets:
         former = (place for place in override.places if current is None or place.outputs != current.outputs)
         return any(points.also_sets(name, place) for place in former)
 
+    def _covers_heartbeat(self, override: Intervention, name: str) -> bool:
+        """Return whether `name` is a heartbeat whose own address is an output of an inhibit or block."""
+        points = self._points
+        if points is None or not override.blocks_commands:
+            return False
+        return any(points.heartbeat_sets(name, place) for place in override.places)
+
     def _successors(self, override: Intervention) -> tuple[str, ...]:
         """Return the identities that an override follows in place of its own. Later heirs are not added."""
         target = self.of(override)
@@ -205,7 +212,11 @@ class OverrideTargets:
                     return f"{name} is {override.describe()}"
                 return f"{name} writes to the output of {target.owner}, which is {override.describe()}"
         for override in self._targets:  # not cached: each session resolves its addresses
-            if self._covers_resolved_output(override, name) or self._covers_former_output(override, name):
+            if (
+                self._covers_resolved_output(override, name)
+                or self._covers_former_output(override, name)
+                or self._covers_heartbeat(override, name)
+            ):
                 return f"{name} writes to the output of {self.name(override)}, which is {override.describe()}"
         for override in self._unplaced:
             if self._may_be_former_tag(override, name):

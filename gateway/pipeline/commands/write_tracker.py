@@ -22,6 +22,7 @@ from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import LatestReading, Snapshot
 from gateway.core.values.conversion import is_current
 from gateway.core.values.written_values import is_same_value
+from gateway.pipeline.commands.checks import HEARTBEAT_ISSUER
 from gateway.pipeline.flow.values.image import Image
 
 _PAUSE_SHARE_MAX: Final = 0.25  # of `within`: the pauses between reads double up to this
@@ -99,6 +100,8 @@ class WriteTracker:
         self, route: CommandTarget, command: Command, on_sent: Callable[[], None]
     ) -> CommandResult:
         """Execute a command with the driver `route`. The result does not wait for the reads that follow."""
+        if command.issuer == HEARTBEAT_ISSUER:  # reading each beat would double its load on the line
+            return await route.execute(command, on_sent)
         with self._sending_all([command]) as results:
             results.append(await route.execute(command, on_sent))
         return results[0]

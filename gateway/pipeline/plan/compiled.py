@@ -36,6 +36,7 @@ from gateway.core.identity import Uids
 from gateway.core.point import Layout, Point, TemplatePoints
 from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.checks import Writable
+from gateway.pipeline.commands.heartbeats import check_heartbeats
 from gateway.pipeline.commands.rules import check_commands
 from gateway.pipeline.commands.writables import Writables
 from gateway.pipeline.flow.calculated.resettable_counters import CounterBlock
@@ -288,6 +289,7 @@ def compile_site(
     current_layouts = [with_current_uids(with_current_labels(layout, site), site) for layout in layouts]
     problems.extend(check_rules(site, current_layouts))
     problems.extend(check_commands(site, current_layouts))
+    problems.extend(check_heartbeats(site))
     if topic_links := [link for link in links.values() if isinstance(link, TopicLink)]:
         from gateway.pipeline.plan.loops import check_loops
 

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from drivers.modbus.serving.server import Client, Permission
+from gateway.config.keys.heartbeat import OWN_ADDRESS
 from tests.drivers.modbus.gateway_rig import LatePlc, in_virtual_time, request, running
 from tests.drivers.modbus.rig import Plc, compile_link_parts, driven, frame
 from tests.support.running import server_of
@@ -78,9 +79,14 @@ def test_without_scratch_only_commands_use_it(tag, value, expected):
 def test_the_heartbeat_uses_it():
     plc = Drive()
     keys = f"{BOTH}, heartbeat: {{at: 'hr:50', every: 1s}}"
-    driven(SITE % (keys, SPEED), lambda _rig: asyncio.sleep(3.5), plc=plc)
+
+    async def script(rig):
+        await asyncio.sleep(1)
+        assert (await rig.command(f"d/{OWN_ADDRESS}", 3)).outcome.is_confirmed
+
+    driven(SITE % (keys, SPEED), script, plc=plc)
     assert plc.requests() == plc.requests(23)
-    assert plc.registers[1][50] in {2, 3}
+    assert plc.registers[1][50] == 3
 
 
 def test_a_standby_and_find_tags_do_not_write():

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.keys.heartbeat import heartbeat_of
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.point import INTERNAL_PREFIX
 from gateway.pipeline.plan.compiled import CompiledSite
@@ -39,9 +40,9 @@ def device_facts(compiled: CompiledSite) -> DeviceFacts:
     """Describe the devices of a configuration."""
     site = compiled.site
     writes = [
-        _Write(f"heartbeat to {name} at {address}", name)
+        _Write(f"heartbeat to {name} at {heartbeat.describe_output()}", name)
         for name, device in site.devices.items()
-        if (address := device.model.heartbeat_output())
+        if (heartbeat := heartbeat_of(device.model)) is not None
     ]
     calculated = compiled.virtual.points if site.bridge else ()
     inputs = {point.shown.point.name: [source.tag for source in point.inputs] for point in calculated}

@@ -1,10 +1,9 @@
-"""Watched counters, heartbeats, adaptive timeouts, and safe retries of writes."""
+"""Watched counters, adaptive timeouts, and safe retries of writes."""
 
 from __future__ import annotations
 
 import asyncio
 import itertools
-import struct
 
 import pytest
 from hypothesis import given
@@ -80,48 +79,6 @@ def test_unreadable_counter_does_not_count_as_stopped(caplog: pytest.LogCaptureF
         assert rig.shown.points["d/a"] == (7, "uncertain/stale")
 
     driven(LINK % "" + COUNTER, script)
-
-
-def test_heartbeat_counts_wraps_and_pauses_while_device_is_offline() -> None:
-    site = (
-        LINK % ""
-        + """
-scan: {slow: 1h}
-devices:
-  d:
-    link: plc
-    unit: 1
-    demote: {after: 2, retry: 60s}
-    heartbeat: {at: "hr:100", every: 2s, first: 1, last: 3}
-    tags: {a: {at: "hr:0", type: uint16}}
-"""
-    )
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(9)
-        written = [struct.unpack(">HH", pdu[1:]) for pdu in rig.plc.requests(6)]
-        assert written == [(100, 1), (100, 2), (100, 3), (100, 1), (100, 2)]
-        rig.plc.silent.add(1)
-        await asyncio.sleep(10)
-        rig.plc.asked.clear()
-        await asyncio.sleep(40)
-        assert rig.plc.requests(6) == [], "the device is offline, so the link is left to the others"
-
-    driven(site, script)
-
-
-def test_heartbeat_on_a_coil_toggles() -> None:
-    site = (
-        LINK % ""
-        + "devices: {d: {link: plc, unit: 1, heartbeat: {at: 'co:3', every: 1s},"
-        + " tags: {a: {at: 'hr:0', type: uint16}}}}\n"
-    )
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(3.5)
-        assert [pdu[3] for pdu in rig.plc.requests(5)][:3] == [0, 0xFF, 0]
-
-    driven(site, script)
 
 
 def test_timeout_adapts_to_the_response_time() -> None:
