@@ -300,7 +300,7 @@ class ClientConnection:
         """
         server = self._server
         try:
-            login = await server.authenticate(credentials, self.host)
+            login = await server.authenticate(credentials, self.host, session)
             now_ns = server.clock.monotonic_ns()
             response = server.sessions.activate(self, session, login, request, now_ns)
         except ServiceError as error:

@@ -51,7 +51,9 @@ from gateway.pipeline.flow.values.point_in_time import SnapshotGetter
 # Limit (OPC UA): Size of one request to the server.
 # Beyond: The connection is closed with `BadTcpMessageTooLarge`.
 MESSAGE_SIZE_MAX: Final = 4 << 20
-LOGINS_MAX: Final = 20  # maximum number of pending password checks
+# Limit (OPC UA): Logins that wait for their password check. This is more than the number of sessions.
+# Beyond: `BadTcpServerTooBusy`.
+LOGINS_MAX: Final = 128
 RETRY_S: Final = 30.0  # retry interval if the certificate cannot be loaded or created
 SAVE_RETRY_S: Final = 2.0
 DAY_NS: Final = 86_400_000_000_000
@@ -142,6 +144,7 @@ class OpcUaServer:
         self._suppressed_until: dict[tuple[str, int], int] = {}
         self._certificate_error = ""
         self._logins = 0
+        self._password_check: Final = asyncio.Lock()
         self._failed_logins: Final = FailedLogins(name)
         self._thread: Worker | None = None
         self._timer: DeadlineTimer | None = None
@@ -365,21 +368,30 @@ class OpcUaServer:
 
     # Sessions
 
-    async def authenticate(self, credentials: Password, host: str) -> Login:
-        """Check a password and return the login. Raises ServiceError."""
+    async def authenticate(self, credentials: Password, host: str, session: ServerSession) -> Login:
+        """Check a password after those that arrived earlier, and return the login. Raises ServiceError."""
         if self._logins >= LOGINS_MAX:
             raise ServiceError(
                 StatusCode.BadTcpServerTooBusy, f"too many pending logins: the limit is {LOGINS_MAX}"
             )
+        self._logins += 1
+        session.waiting_logins += 1
+        try:
+            async with self._password_check:  # so a wrong password also delays the guesses that are waiting
+                self.sessions.require_open(session)  # a client that has given up must not delay the others
+                return await self._check_password(credentials, host)
+        finally:
+            self._logins -= 1
+            session.waiting_logins -= 1
+            self.check_timers()
+
+    async def _check_password(self, credentials: Password, host: str) -> Login:
         self._failed_logins.check(host, credentials.user, self.clock.monotonic_ns())
         assert self._thread is not None  # clients connect only while the server runs
-        self._logins += 1
         try:
             account = await self._thread.run(lambda: self._users.log_in(credentials.user, credentials.text))
         except UsersError as error:
             raise ServiceError(StatusCode.BadUserAccessDenied, str(error)) from error
-        finally:
-            self._logins -= 1
         self._failed_logins.record(
             host, credentials.user, self.clock.monotonic_ns(), is_right=account is not None
         )

@@ -113,6 +113,7 @@ class ServerSession:
         self.role = Role.VIEWER
         self.locale_ids: Sequence[str] = ()
         self.is_activated = False
+        self.waiting_logins = 0  # password checks that have not ended
         # request count per service; `failures` counts the failed ones
         self.requests: Final[Counter[str]] = Counter()
         self.failures: Final[Counter[str]] = Counter()
@@ -139,6 +140,8 @@ class ServerSession:
     @property
     def ends_ns(self) -> int:
         """The monotonic time at which the session expires."""
+        if self.waiting_logins:  # the server is late, not the client
+            return self.last_request_ns + int(TIMEOUT_MAX_MS * 1e6)
         return self.last_request_ns + (self.timeout_ns if self.is_activated else ACTIVATION_TIMEOUT_NS)
 
     def add_pending(self, request: Structure, link: Link, call: Call) -> None:
@@ -314,6 +317,11 @@ class Sessions:
                 "the signature does not match the client's certificate",
             )
 
+    def require_open(self, session: ServerSession) -> None:
+        """Raise ServiceError if a session was closed during its login."""
+        if session.token not in self._by_token:
+            raise ServiceError(StatusCode.BadSessionClosed, "the session was closed during the login")
+
     def activate(
         self,
         link: Link,
@@ -323,8 +331,7 @@ class Sessions:
         now_ns: int,
     ) -> structures.ActivateSessionResponse:
         """Activate a session for an authenticated user and attach it to `link`."""
-        if session.token not in self._by_token:
-            raise ServiceError(StatusCode.BadSessionClosed, "the session was closed during the login")
+        self.require_open(session)
         if session.is_activated and session.link is not link and session.user != login.user:
             raise ServiceError(StatusCode.BadIdentityTokenRejected, "the session belongs to another user")
         if not session.is_activated:

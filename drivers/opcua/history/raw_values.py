@@ -31,8 +31,8 @@ async def read_raw(
     now_ns: int,
 ) -> ValuePage:
     start_ns, end_ns, count = details.start_time, details.end_time, details.num_values_per_node
-    if (start_ns is None) + (end_ns is None) + (count == 0) > 1:
-        # two of the three are required (Part 11, 6.5.3.1)
+    if start_ns is None and end_ns is None:
+        # Part 11, 6.5.3.1 also requires a count with a single time, but asyncua's client sends none.
         raise SubscriptionError(StatusCode.BadHistoryOperationInvalid)
     limit = min(count or VALUES_MAX, VALUES_MAX)
     is_backwards = start_ns is None or (end_ns is not None and end_ns < start_ns)

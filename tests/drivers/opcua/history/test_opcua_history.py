@@ -204,6 +204,21 @@ def test_gateway_downtime_is_bad_data_lost():
     run(scenario, off_at=20)
 
 
+def test_a_read_with_one_time_needs_no_count(monkeypatch):
+    monkeypatch.setattr("drivers.opcua.history.raw_values.VALUES_MAX", 7)
+
+    async def scenario(client):
+        for times in ({"start_time": client.at(3)}, {"end_time": client.at(30)}):
+            page = await client.read_history(structures.ReadRawModifiedDetails(**times))
+            counted = await client.read_history(
+                structures.ReadRawModifiedDetails(**times, num_values_per_node=7)
+            )
+            assert page.history_data.data_values == counted.history_data.data_values
+            assert (len(page.history_data.data_values), bool(page.continuation_point)) == (7, True)
+
+    run(scenario)
+
+
 def test_unsupported_history_request_returns_status():
     async def scenario(client):
         raw = structures.ReadRawModifiedDetails(start_time=client.at(0), end_time=client.at(5))
@@ -211,7 +226,8 @@ def test_unsupported_history_request_returns_status():
             await client.read_history(raw, OTHER)
         ).status_code == StatusCode.BadHistoryOperationUnsupported
         assert (await client.read_history(raw, NodeId(1, "x"))).status_code == StatusCode.BadNodeIdUnknown
-        assert (await client.raw(0, None)).status_code == StatusCode.BadHistoryOperationInvalid
+        timeless = structures.ReadRawModifiedDetails(num_values_per_node=1)
+        assert (await client.read_history(timeless)).status_code == StatusCode.BadHistoryOperationInvalid
         modified = structures.ReadRawModifiedDetails(is_read_modified=True)
         assert await client.read_history(modified) == StatusCode.BadHistoryOperationUnsupported
         unknown = await client.read_processed(NodeId(0, 2351), 0, 10, 10)
