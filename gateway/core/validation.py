@@ -27,6 +27,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
     findings: tuple[Finding, ...] = ()  # in their order in the file
     summary: str  # short description of the file: `ADT^A01, version 2.5, 7 segments`
+    unchecked_profiles: tuple[str, ...] = ()  # the file declares them, but they could not be applied
 
 
 Validate: TypeAlias = Callable[[bytes], Verdict]

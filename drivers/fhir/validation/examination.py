@@ -75,6 +75,7 @@ class Examination:
         "scope",
         "shape_errors",
         "unchecked",
+        "unchecked_profiles",
         "validator",
     )
 
@@ -90,6 +91,7 @@ class Examination:
         self.levels = 0  # nesting depth of the current value
         self.shape_errors = 0  # values with the wrong JSON type; no further checks run on them
         self.unchecked: Final[dict[tuple[str, str], Unchecked]] = {}  # keyed by (subject, reason)
+        self.unchecked_profiles: Final[set[str]] = set()  # declared for a resource, but not applied
         # number of occurrences of each warning
         self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         # paths and texts of `faults`, for deduplication
@@ -125,6 +127,11 @@ class Examination:
         if isinstance(value, list) and value and isinstance(path[1], str):
             rule = f"max 1 of {path[1]}"
         self.report(path, format_value(value), expected, rule=rule)
+
+    def cannot_check_profile(self, path: ElementPath, url: str, cause: str) -> None:
+        """Record that a profile which is declared for a resource could not be applied, and why."""
+        self.unchecked_profiles.add(url)
+        self.cannot_check(path, f"profile {url}", cause)
 
     def cannot_check(self, path: ElementPath, subject: str, cause: str) -> None:
         """Record that something could not be checked, and why."""

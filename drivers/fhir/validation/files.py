@@ -46,17 +46,16 @@ def validate_file(data: bytes, validator: Validator) -> Verdict:
     """Validate a file with one resource, or with one per line. Stop after `FAULTS_MAX` errors."""
     findings = Findings()
     if is_xml(data):
-        return Verdict(summary=_validate_xml(data, validator, findings), findings=findings.sorted())
+        return findings.verdict(_validate_xml(data, validator, findings))
     if not _is_ndjson(data):
-        summary = _validate_json(data, 0, validator, findings)
-        return Verdict(findings=findings.sorted(), summary=summary)
+        return findings.verdict(_validate_json(data, 0, validator, findings))
     count = 0
     for number, line in _lines(data):
         _validate_json(line, number, validator, findings)
         count += 1
         if not findings.is_complete:
             break
-    return Verdict(findings=findings.sorted(), summary=f"{count} resources")
+    return findings.verdict(f"{count} resources")
 
 
 def collect_findings(resource: Resource, data: bytes, validator: Validator) -> tuple[Finding, ...]:
@@ -75,6 +74,7 @@ class Findings:
     def __init__(self) -> None:
         self._findings: Final[list[Finding]] = []
         self._unchecked: Final[dict[tuple[str, str], Finding]] = {}  # the first finding for each reason
+        self._unchecked_profiles: Final[set[str]] = set()
         self._times: Final[Counter[tuple[str, str]]] = Counter()
         # counts of the warnings that are in `_findings`
         self._repeated: Final[Counter[tuple[str, str, str]]] = Counter()
@@ -99,6 +99,7 @@ class Findings:
     def add_all(self, examination: Examination, find_lines: FindLines) -> None:
         """Add all findings from the examination of one resource."""
         unchecked = examination.unchecked
+        self._unchecked_profiles.update(examination.unchecked_profiles)
         if not examination.faults and not unchecked:
             return
         paths = {item.steps for item in examination.faults} | {item.steps for item in unchecked.values()}
@@ -138,6 +139,11 @@ class Findings:
                     not_checked=True,
                 )
         self.is_complete = self.is_complete and examination.is_complete
+
+    def verdict(self, summary: str) -> Verdict:
+        """Return the result for the file that `summary` describes."""
+        profiles = tuple(sorted(self._unchecked_profiles))
+        return Verdict(findings=self.sorted(), summary=summary, unchecked_profiles=profiles)
 
     def sorted(self) -> tuple[Finding, ...]:
         """Return all findings, sorted by line."""

@@ -152,10 +152,10 @@ class Validator:
         for url in dict.fromkeys([*claimed, *profiles, *self._profiles.get(name, ())]):
             structure = self.definitions.type(url)
             if structure is None:
-                examination.cannot_check(path, f"profile {url}", "its definition is not available")
+                examination.cannot_check_profile(path, url, "its definition is not available")
             elif structure.type != name and self._derives_from(name, structure.type):
                 if structure.is_profile:  # otherwise its rules are among those of the resource type
-                    examination.cannot_check(path, f"profile {url}", "it constrains an abstract type")
+                    examination.cannot_check_profile(path, url, "it constrains an abstract type")
             elif structure.type != name:
                 actual, rule = f"a {name} with the profile {url}", f"type of {url}"
                 examination.report(path, actual, f"a {structure.type}", rule=rule)

@@ -10,12 +10,14 @@ from typing import Final
 
 import click
 
+from gateway.core.formatting import first_few
 from gateway.core.validation import Finding, Validate, Verdict
 from gateway.terminal.json_output import emit, fields_of, json_callback
 from gateway.terminal.text import echo
 
 EXIT_INVALID: Final = 78  # same exit code as `gateway check`
 FINDINGS_SHOWN: Final = 200  # per file; a file of the wrong kind would produce countless findings
+PROFILES_SHOWN: Final = 3  # in the last line
 START_BYTES: Final = 4096  # bytes used to detect a file's kind
 _STDIN: Final = "-"
 
@@ -114,6 +116,8 @@ def _validate_file(name: str, kinds: Sequence[str], validator_of: Callable[[str]
     verdict = validate(data)
     errors = sum(not finding.is_warning for finding in verdict.findings)
     record = {"file": name, "ok": not errors, "kind": kind, "errors": errors, "summary": verdict.summary}
+    if verdict.unchecked_profiles:
+        record["unchecked_profiles"] = list(verdict.unchecked_profiles)
     emit(
         {**record, "findings": [fields_of(finding) for finding in verdict.findings]},
         *_lines("standard input" if name == _STDIN else name, verdict),
@@ -141,6 +145,8 @@ def _lines(name: str, verdict: Verdict) -> Iterator[str]:
         yield f"{name}: and {len(findings) - FINDINGS_SHOWN} more"
     errors = sum(not finding.is_warning for finding in findings)
     error_text = "no errors" if not errors else "1 error" if errors == 1 else f"{errors} errors"
+    if profiles := verdict.unchecked_profiles:
+        error_text += f", but not checked against {first_few(profiles, PROFILES_SHOWN)}"
     yield f"{name}: {error_text}: {verdict.summary}"
 
 

@@ -335,6 +335,27 @@ def test_us_core_valid_and_invalid_resources() -> None:
             assert planted.startswith(error_path) or error_path.startswith(planted)
 
 
+_DECLARING = json.dumps({"resourceType": "Patient", "meta": {"profile": [URL]}})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        _DECLARING,
+        f'{_DECLARING}\n{{"resourceType": "Patient"}}',
+        f'{{"resourceType": "Parameters", "parameter": [{{"name": "a", "resource": {_DECLARING}}}]}}',
+        f'<Patient xmlns="http://hl7.org/fhir"><meta><profile value="{URL}"/></meta></Patient>',
+    ],
+    ids=["json", "ndjson", "nested", "xml"],
+)
+def test_validate_command_ends_with_the_profiles_that_it_has_not_checked(text: str) -> None:
+    result = CliRunner().invoke(validate_command(), ["fhir", "-"], input=text)
+    assert f"no errors, but not checked against {URL}: " in result.output.splitlines()[-1]
+    assert result.exit_code == 0
+    result = CliRunner().invoke(validate_command(), ["--json", "fhir", "-"], input=text)
+    assert json.loads(result.output)["unchecked_profiles"] == [URL]
+
+
 @pytest.mark.integration
 @pytest.mark.outside_data(US_CORE)
 def test_validate_command_with_package(tmp_path: Path) -> None:
