@@ -90,7 +90,11 @@ def server_hints(keys: Mapping[str, Collection[str]]) -> FormHints:
         choices={
             "transport": _TRANSPORTS,
             "serial": SERIAL_CHOICES,
-            "full": {"refuse": "refuse the new client", "drop_idle": "disconnect an idle client"},
+            "full": {
+                "share": "close an unused spare connection",
+                "refuse": "refuse the new client",
+                "drop_idle": "disconnect an idle client",
+            },
         },
         examples={"listen": "0.0.0.0:502"},
         shown_if=_by_transport(keys),

@@ -85,11 +85,12 @@ class ModbusServerLink(ServerLink):
         description="Maximum number of connections from one address. Default: no limit until other clients "
         "need a connection.",
     )
-    full: Literal["refuse", "drop_idle"] = Field(
-        "refuse",
-        description="What happens at the connection limit if all connections have sent valid requests: "
-        "refuse the new connection, or close an idle one to admit it. With udp, an idle one is always "
-        "dropped.",
+    full: Literal["share", "refuse", "drop_idle"] = Field(
+        "share",
+        description="What happens at the connection limit if all connections have sent valid requests. "
+        "share: close an unused one of an address that has several; no address can lock out the others. "
+        "refuse: refuse the new connection. drop_idle: close the longest idle one, even between two polls. "
+        "With udp, an idle one is always dropped.",
     )
     idle_ns: Annotated[int, Duration("0s", "1d")] = Field(
         "0s",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -112,6 +114,65 @@ def test_per_peer_limit_leaves_capacity_for_other_peers() -> None:
     table.update("a2", Phase.ANSWERING, 0)
     assert table.admit("a3", "a", 0).refusal == "the limit per peer is 1"
     assert table.admit("b1", "b", 0) == Decision()
+
+
+def connect(table: ConnectionTable[str], name: str, now_ns: int) -> str | None:
+    """Connect and send a request. Return "refused", or the connection that was closed for it."""
+    decision = table.admit(name, name[0], now_ns)
+    return "refused" if decision.refusal else table.validate(name, now_ns) or decision.evicted
+
+
+@reaches("gateway.core.health.admission.IN_USE_NS")
+def test_share_closes_the_oldest_connections_that_a_host_has_left_open() -> None:
+    table = full_table("h1", "a1", "a2", "a3", full=EvictionPolicy.SHARE)
+    assert connect(table, "a4", admission.IN_USE_NS) == "refused"
+    assert [connect(table, name, 11 * S) for name in ("a4", "b1")] == ["a1", "a2"]
+    assert "h1" in table
+
+
+def test_share_admits_others_above_the_limit_while_one_host_uses_everything() -> None:
+    table = full_table("a1", "a2", "a3", "a4", full=EvictionPolicy.SHARE)
+    assert [connect(table, name, S) for name in ("a5", "b1", "b2", "c1")] == [
+        "refused",
+        None,
+        None,
+        "refused",
+    ]
+    for name in ("a1", "a2", "a3"):
+        table.update(name, Phase.IDLE, 60 * S)
+    assert table.expire(60 * S) == ["a4"]
+
+
+@pytest.mark.parametrize("names", [("a1",), ("a1", "b1", "c1")])
+def test_share_never_closes_the_only_connection_of_another_host(names: tuple[str, ...]) -> None:
+    table = full_table(*names, full=EvictionPolicy.SHARE)
+    assert connect(table, "n1", 1000 * S) == "refused"
+    assert connect(table, "a2", 1000 * S) == "a1"
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_share_serves_other_hosts_whatever_one_host_does(seed: int) -> None:
+    chance, now_ns = random.Random(seed), 0
+    limit, polling = chance.choice([4, 5, 16]), chance.choice([0, 0.5, 1])
+    table: ConnectionTable[str] = ConnectionTable(limit, full=EvictionPolicy.SHARE)
+    used_ns: dict[str, int] = {}
+    for number in range(300):
+        now_ns += chance.choice([1, S // 10, S, 4 * S])
+        for name in [name for name in table if name in used_ns and chance.random() < polling]:
+            table.update(name, Phase.IDLE, now_ns)
+            used_ns[name] = now_ns
+        before, name = set(table), f"{chance.choice('aaaaaabc')}{number}"
+        if name[0] == "a" and chance.random() < 0.2:
+            table.admit(name, "a", now_ns)  # and never sends a request
+        elif name[0] == "a" or all(other[0] != name[0] for other in table):
+            assert connect(table, name, now_ns) != "refused" or name[0] == "a"
+            used_ns[name] = now_ns
+        table.expire(now_ns)
+        for closed in before.intersection(used_ns).difference(table):
+            assert (closed[0], now_ns - used_ns[closed] >= admission.IN_USE_NS) == ("a", True)
+        assert len(table) <= 2 * limit
+        if (other := chance.choice(list(table)))[0] != "a":
+            table.remove(other)
 
 
 @given(st.lists(st.tuples(st.sampled_from("aavbire"), st.integers(0, 20)), max_size=80))

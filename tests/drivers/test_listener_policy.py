@@ -142,10 +142,10 @@ def mllp(intake: Intake | None = None, clock: ManualClock | None = None, **keys:
     return running_listener(source.run(intake or Intake()), lambda: source.listener)
 
 
-def server_of(protocol: str, folder: Path) -> Any:
+def server_of(protocol: str, folder: Path, *, without: str = "") -> Any:
     if protocol == "hl7":
         return mllp()
-    (folder / "gateway.yaml").write_text(SITE % POINT_SERVERS[protocol])
+    (folder / "gateway.yaml").write_text((SITE % POINT_SERVERS[protocol]).replace(without, ""))
     site = compile_site(load(folder, kinds()))
     server = site.servers["scada"].make_server(command_service=Commands(), launch=None, clock=SystemClock())
     server.bind(Image(site.layouts).snapshot)
@@ -188,6 +188,18 @@ def test_a_new_client_replaces_the_longest_idle_one_with_its_first_request(
             assert await exchange(await peers.connect(), REQUESTS[protocol])
             assert await read(second) == b""
             assert await exchange(first, REQUESTS[protocol])
+
+    asyncio.run(main())
+
+
+def test_one_host_cannot_lock_others_out_of_a_modbus_server(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with server_of("modbus", tmp_path, without=", full: drop_idle") as peers:
+            clients = [await peers.connect(), await peers.connect()]
+            for client in clients:
+                assert await exchange(client, REQUESTS["modbus"])
+            for client in (await peers.connect("127.0.0.3"), *clients):
+                assert await exchange(client, REQUESTS["modbus"])
 
     asyncio.run(main())
 

@@ -8,6 +8,9 @@ closes the connections that the table returns. When the server is full:
    established connection, again the longest idle one of the peer that holds most. A scanner therefore
    displaces nobody. While the reserve has room, connections that open together do not evict each other.
 3. A connection in the middle of a request is never evicted. If there is no other, the new one is refused.
+
+`EvictionPolicy.SHARE` is for clients that poll, whose connections are idle between any two requests. It
+evicts only a spare connection: one that is no longer in use, and is not the one that its peer has used last.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ _SECOND_NS: Final = 1_000_000_000
 # Beyond: One of them is closed, from the address with the most connections.
 RESERVE_MAX: Final = 128
 RESERVE_FACTOR: Final = 4
-# Limit (Listeners): Time for the first valid request above `connections`, or with `full: refuse`.
+# Limit (Listeners): Time for the first valid request above `connections`, or unless `full` is `drop_idle`.
 # Beyond: The connection is closed if its slot is needed.
 FIRST_REQUEST_NS: Final = 10 * _SECOND_NS
 # Limit (Listeners): Time for which an incomplete request protects its connection. Each KiB adds a second.
@@ -36,6 +39,9 @@ RECEIVE_NS: Final = 30 * _SECOND_NS
 # Limit (Listeners): Time for which an incomplete first request protects its connection.
 # Beyond: A full listener may close the connection.
 FIRST_RECEIVE_NS: Final = 5 * _SECOND_NS
+# Limit (Listeners): Time after its last request for which a connection is in use, with `full: share`.
+# Beyond: A full listener may close the connection, if its address has a newer one.
+IN_USE_NS: Final = 10 * _SECOND_NS
 RECEIVE_BYTES_PER_S: Final = 1024  # each such amount extends the protection by a second
 _JUST_OPENED_NS: Final = _SECOND_NS  # the first request may still be on its way
 
@@ -47,6 +53,7 @@ class EvictionPolicy(enum.Enum):
 
     REFUSE = "refuse"  # established connections stay open
     DROP_IDLE = "drop_idle"  # an idle one makes room for a new one that has sent a valid request
+    SHARE = "share"  # a spare one makes room, and no host can claim more than half against the others
 
 
 class Phase(enum.Enum):
@@ -156,7 +163,8 @@ class ConnectionTable(Generic[ConnectionT]):
         evicted = None
         if self.is_over_limit and len(self._established()) >= self.connections_max:
             self._refresh()
-            evicted = self._evict(self._choose_to_evict(self._established(), now_ns, entry.host))
+            candidates = self._replaceable(entry.host, now_ns)
+            evicted = self._evict(self._choose_to_evict(candidates, now_ns, entry.host))
         entry.is_valid = True
         entry.active_ns = now_ns
         return evicted
@@ -167,10 +175,9 @@ class ConnectionTable(Generic[ConnectionT]):
         if self.is_over_limit:
             self._refresh()
         while self.is_over_limit:
-            established = self._established()
             chosen = self._choose_to_evict(self._unvalidated(now_ns - FIRST_REQUEST_NS), now_ns)
-            if chosen is None and len(established) > self.connections_max:
-                chosen = self._choose_to_evict(established, now_ns)
+            if chosen is None and len(self._established()) > self.connections_max:
+                chosen = self._choose_to_evict(self._replaceable("", now_ns), now_ns)
             if chosen is None:
                 break
             self._evict(chosen)
@@ -194,16 +201,48 @@ class ConnectionTable(Generic[ConnectionT]):
         self._refresh()
         chosen = self._choose_to_evict(self._unvalidated(self._evictable_before_ns(now_ns)), now_ns, host)
         grace_ns = FIRST_REQUEST_NS if self.is_over_limit else _JUST_OPENED_NS
-        if (
-            (chosen is None or now_ns - self._entries[chosen].opened_ns < grace_ns)
-            and self._full is EvictionPolicy.DROP_IDLE
-            and len(self._entries) < self.connections_max + self.reserve_max
-            and self._choose_to_evict(self._established(), now_ns) is not None
-        ):
+        is_in_grace = chosen is None or now_ns - self._entries[chosen].opened_ns < grace_ns
+        if is_in_grace and self._may_exceed_limit(host, now_ns):
             return Decision()
         if chosen is not None:
             return Decision(evicted=self._evict(chosen))
         return Decision(refusal=f"the limit is {self.connections_max}")
+
+    def _may_exceed_limit(self, host: str, now_ns: int) -> bool:
+        """Return whether a full server admits a connection from `host` without closing one first."""
+        excess = len(self._entries) - self.connections_max
+        if self._full is EvictionPolicy.SHARE:
+            if (dominant := self._dominant_host()) not in {None, host}:
+                others = (count for peer, count in self._connections_by_host.items() if peer != dominant)
+                if sum(others) < self.connections_max // 2:
+                    return True
+            return excess < min(self.reserve_max, len(self._replaceable(host, now_ns)))
+        is_any_idle = self._choose_to_evict(self._replaceable(host, now_ns), now_ns) is not None
+        return excess < self.reserve_max and is_any_idle
+
+    def _replaceable(self, new_host: str, now_ns: int) -> list[ConnectionT]:
+        """Return the established connections that the policy gives up for a new one from `new_host`."""
+        if self._full is not EvictionPolicy.SHARE:
+            return self._established() if self._full is EvictionPolicy.DROP_IDLE else []
+        counts, dominant = self._connections_by_host, self._dominant_host()
+        hosts = {dominant} if dominant else {host for host in counts if counts[host] >= counts[new_host]}
+        return self._spare(hosts, new_host, now_ns)
+
+    def _dominant_host(self) -> str | None:
+        """Return the host that holds more than half of the allowed connections, if any."""
+        host, count = self._connections_by_host.most_common(1)[0]
+        return host if count > (self.connections_max + 1) // 2 else None
+
+    def _spare(self, hosts: set[str], new_host: str, now_ns: int) -> list[ConnectionT]:
+        """Return the unused connections of these hosts. Each keeps its newest, which may be the new one."""
+        entries, hosts_with_newer, spare = self._entries, {new_host}, []
+        for connection in sorted(self._established(), key=lambda key: -entries[key].active_ns):
+            entry = entries[connection]
+            is_unused = now_ns - entry.active_ns >= IN_USE_NS and not entry.is_busy(now_ns)
+            if is_unused and entry.host in hosts and entry.host in hosts_with_newer:
+                spare.append(connection)
+            hosts_with_newer.add(entry.host)
+        return spare
 
     def _free_slot_of_host(self, host: str, now_ns: int) -> Decision[ConnectionT]:
         """Replace one of the host's own connections; other hosts are not affected."""
@@ -211,6 +250,8 @@ class ConnectionTable(Generic[ConnectionT]):
         groups = [self._unvalidated(self._evictable_before_ns(now_ns))]
         if self._full is EvictionPolicy.DROP_IDLE:
             groups.append(self._established())
+        elif self._full is EvictionPolicy.SHARE:
+            groups.append(self._spare({host}, host, now_ns))
         for group in groups:
             chosen = self._choose_to_evict(
                 [connection for connection in group if self._entries[connection].host == host], now_ns
@@ -220,7 +261,7 @@ class ConnectionTable(Generic[ConnectionT]):
         return Decision(refusal=f"the limit per peer is {self.peer_connections_max}")
 
     def _evictable_before_ns(self, now_ns: int) -> int:
-        return now_ns - FIRST_REQUEST_NS if self._full is EvictionPolicy.REFUSE else now_ns
+        return now_ns if self._full is EvictionPolicy.DROP_IDLE else now_ns - FIRST_REQUEST_NS
 
     def _unvalidated(self, opened_by_ns: int) -> list[ConnectionT]:
         entries = self._entries.items()
