@@ -14,7 +14,7 @@ from drivers.hl7.config import Hl7Source
 from drivers.hl7.inbound import InboundConnection
 from gateway.aio.link_log import LinkLog
 from gateway.aio.server.accepted import Connection, Peer
-from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.backoff import DEVICE_LIMIT_S, Backoff
 from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.transport.dns_lookup import Lookup
 from gateway.aio.transport.error_text import explain
@@ -56,7 +56,7 @@ class SenderLink:
 
     async def serve(self) -> None:
         """Connect and reconnect until cancelled. It is no error if the sender closes between messages."""
-        backoff = Backoff(first_s=0.1, limit_s=10.0)
+        backoff = Backoff(first_s=0.1, limit_s=DEVICE_LIMIT_S)
         while True:
             try:
                 first_message = await self._first_message()

@@ -12,7 +12,7 @@ from drivers.http.credentials import Credentials
 from drivers.http.models import HttpLink
 from gateway.aio.http.client_session import HttpResponse
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 from gateway.core.health.wire_counts import WireCounts
 from gateway.kit.http.http_client import retry_after_s
 from gateway.kit.http.web_client import WebClient
@@ -27,6 +27,7 @@ _HEADERS: Final = {
     "Accept-Encoding": "gzip",
     "Cache-Control": "no-cache",
 }
+_UNAVAILABLE: Final = frozenset({502, 503, 504})  # retried like no response; other errors may use up a quota
 _ADVICE: Final = {
     401: "check the login",
     403: "check the login and its permissions",
@@ -144,4 +145,7 @@ class Fetcher:
             until_ns = self._clock.monotonic_ns() + round(delay_s * NS_PER_S)
             self._paused_until_ns["" if status == 429 else target] = until_ns
             advice = "; ".join(filter(None, (f"waiting {delay_s:.0f} s, as the server requests", advice)))
-        raise LinkError(f"{request}: found {response.status_text}, expected 200 OK{advice and f': {advice}'}")
+        error_type = LinkError if status in _UNAVAILABLE else AccessRejectedError
+        raise error_type(
+            f"{request}: found {response.status_text}, expected 200 OK{advice and f': {advice}'}"
+        )

@@ -17,7 +17,7 @@ from gateway.core import quality as q
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport, LinkState
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.kit.device_health import DeviceHealth
@@ -104,7 +104,8 @@ class Poller(ReadOnlyDriver):
                 self._on_interruption(plan.target)
             if not self._records:
                 self._log.down(self.reason_down)
-            raise LinkError(self.reason_down) from None
+            error_type = AccessRejectedError if isinstance(error, AccessRejectedError) else LinkError
+            raise error_type(self.reason_down) from None
         self._log.up()
         self._polling.link_up()  # also if the loss came during this request, whose values are then ignored
         if plan.target in self._interrupted:
@@ -137,7 +138,7 @@ class Poller(ReadOnlyDriver):
                 for name in names:
                     by_device.setdefault(name, []).append(record)
         except PayloadError as error:
-            raise LinkError(f"GET {target.partition('?')[0]}: {error}") from None
+            raise AccessRejectedError(f"GET {target.partition('?')[0]}: {error}") from None
         self._records[target] = by_device
 
     def _reading(self, plan: DevicePlan, layout: Layout, records: list[Any]) -> Reading:

@@ -279,6 +279,7 @@ class _Devices:
                 counter=_counter(spec),
                 line=self._line,
                 scratch=None if scratch is None else ScratchWrite(scratch.at.offset, scratch.value),
+                heartbeat_ns=0 if model.heartbeat is None else model.heartbeat.every_ns,
             )
             self._cache[spec.name] = device
         return device

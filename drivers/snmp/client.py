@@ -81,7 +81,7 @@ class Client:
         self._silent: Final[dict[str, None]] = {}  # in the order of their next attempts
         self._silent_retry_ns = 0
         self._witness = Get([UPTIME])  # shows whether the agent is alive
-        self._outages, self._reason = 0, ""
+        self._outages, self._error = 0, LinkError()
 
     def close(self) -> None:
         """Close the socket."""
@@ -105,11 +105,11 @@ class Client:
         outages = self._outages
         async with self.line:
             if outages != self._outages:  # otherwise 48 ports of a dead switch would time out one by one
-                raise LinkError(self._reason)
+                raise type(self._error)(*self._error.args)
             try:
                 await self._read(get, on_result)
             except LinkError as error:
-                self._outages, self._reason = outages + 1, str(error)
+                self._outages, self._error = outages + 1, error
                 get.outages += 1
                 self.close()
                 raise

@@ -19,7 +19,7 @@ from gateway.aio.transport.pump import Traffic
 from gateway.aio.transport.udp import DATAGRAM_BYTES_MAX
 from gateway.core.clock import Clock
 from gateway.core.encoding.ber import encode_oid
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 
 if TYPE_CHECKING:
     from drivers.snmp.usm import UserSecurity
@@ -126,7 +126,7 @@ class Session:
         if pdu.kind == wire.REPORT:
             self.errors += 1
             name = result.names[0] if isinstance(result, Bindings) and result.names else b""
-            raise LinkError(f"the agent rejected the request: {_REPORTS.get(name, _CHECK_LOGIN)}")
+            raise AccessRejectedError(f"the agent rejected the request: {_REPORTS.get(name, _CHECK_LOGIN)}")
         if isinstance(result, Failure):
             self.errors += 1
             if pdu.status == wire.AUTHORIZATION_ERROR:

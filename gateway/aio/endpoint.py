@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from gateway.aio.link_log import LinkLog
-from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.backoff import DEVICE_LIMIT_S, REJECTED_LIMIT_S, Backoff
 from gateway.aio.tasks.waiting import wait_at_most
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.device_socket import Attempt
@@ -102,7 +102,9 @@ class Endpoint:
         self._opener: Final = opener
         self._clock = clock
         self._open_timeout_s = open_timeout_s
-        self._backoff = backoff or Backoff(first_s=0.25, limit_s=30.0)
+        self._backoff = backoff or Backoff(
+            first_s=0.25, limit_s=DEVICE_LIMIT_S, rejected_limit_s=REJECTED_LIMIT_S
+        )
         self._pump: Pump | None = None
         self._owns_bus: Final = OWNS_BUS.get()
         self._restored_when: Final = back
@@ -151,6 +153,10 @@ class Endpoint:
     def reset_backoff(self) -> None:
         """Reset the reconnect delay to its minimum. For an owner that knows why the link was lost."""
         self._backoff.reset()
+
+    def record_rejection(self) -> None:
+        """Record that the peer has rejected the login, so that the reconnect delays grow further."""
+        self._backoff.record_rejection()
 
     @property
     def reason_down(self) -> str:

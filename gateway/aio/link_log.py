@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-# consecutive failures before a new reason is logged; they take minutes, enough for most peers to restart
+# consecutive failures before a new reason is logged; a peer that restarts quickly causes fewer
 ATTEMPTS: Final = 10
 REASONS_MAX: Final = 5  # maximum number of reasons logged per outage
 _log = logging.getLogger("gateway.link")

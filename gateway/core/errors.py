@@ -75,6 +75,10 @@ class LinkError(GatewayError):
     """A link cannot be opened or was lost. It is opened again; until then its tags are bad/comm-lost."""
 
 
+class AccessRejectedError(LinkError):
+    """The peer responds, but rejects the login or the request. Quick retries could lock the account."""
+
+
 class PortInUseError(OSError):
     """Another process has opened the serial port."""
 

@@ -13,12 +13,12 @@ from typing import Final, Generic, TypeAlias, TypeVar
 
 from gateway.aio.endpoint import STABLE_NS, pause
 from gateway.aio.link_log import LinkLog
-from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.backoff import DEVICE_LIMIT_S, REJECTED_LIMIT_S, Backoff
 from gateway.aio.transport.error_text import explain
 from gateway.aio.transport.pump import Traffic
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 
 _log = logging.getLogger("gateway.link")
 
@@ -82,7 +82,9 @@ class ClientConnection(Generic[ClientT]):
         self._clock: Final = clock
         self._losses: Final[tuple[type[Exception], ...]] = (OSError, EOFError, LinkError, *losses)
         self._open_timeout_s: Final = open_timeout_s
-        self._backoff: Final = backoff or Backoff(first_s=0.25, limit_s=30.0)
+        self._backoff: Final = backoff or Backoff(
+            first_s=0.25, limit_s=DEVICE_LIMIT_S, rejected_limit_s=REJECTED_LIMIT_S
+        )
         self._log: Final = LinkLog(name, address)
         self._client: ClientT | None = None
         self._dropped: asyncio.Future[str] | None = None  # resolved with the reason by `drop`
@@ -140,6 +142,8 @@ class ClientConnection(Generic[ClientT]):
                 self._last_error = explain(unexpected[0] if unexpected else next(_leaves(error)))
                 if unexpected:
                     raise
+                if any(isinstance(leaf, AccessRejectedError) for leaf in _leaves(error)):
+                    self._backoff.record_rejection()
             finally:
                 was_up, self._client, self.state = self.state is LinkState.UP, None, LinkState.DOWN
                 if was_up and unexpected:

@@ -160,6 +160,7 @@ from gateway.core.encoding import ber
 from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.encoding.text_codec import decode_text, encode_text
 from gateway.core.errors import (
+    AccessRejectedError,
     ConfigError,
     GatewayError,
     LinkError,
@@ -250,6 +251,7 @@ from gateway.terminal.text import echo
 
 __all__ = [
     "DOUBLE_OFF", "DOUBLE_ON", "DURATION", "PLACEHOLDER_HOST", "SECURITY", "AccessAudit",
+    "AccessRejectedError",
     "AcknowledgedAtSource", "AcknowledgementIntake", "AcknowledgementMatch", "Action", "AdaptingDriver",
     "AdaptingLink", "AdaptingServer", "AddDevices", "AddressingCases", "ArchivedContent", "ArchivedDocument",
     "Attempt", "Backoff", "BackpressureBuffer", "Batch", "BatchCause", "BatchKind", "BoardFirmware",

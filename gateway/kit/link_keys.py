@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol
 
-from gateway.aio.tasks.backoff import Backoff
+from gateway.aio.tasks.backoff import REJECTED_LIMIT_S, Backoff
 from gateway.aio.tls import TlsFileError, TlsFiles, client_context, server_context
 from gateway.config.keys.certificate_keys import CertificateKeys
 from gateway.config.keys.reconnect import Reconnect
@@ -53,7 +53,10 @@ def open_tls(
 
 def backoff_of(reconnect: Reconnect) -> Backoff:
     """Return the backoff between connection attempts for these reconnect settings."""
-    return Backoff(first_s=reconnect.min_ns / 1e9, limit_s=reconnect.max_ns / 1e9)
+    first_s, limit_s = reconnect.min_ns / 1e9, max(reconnect.min_ns, reconnect.max_ns) / 1e9
+    return Backoff(
+        first_s=first_s, limit_s=limit_s, rejected_limit_s=0 if reconnect.has_max else REJECTED_LIMIT_S
+    )
 
 
 def limits_of(device: DeviceSpec, layout: Layout) -> dict[int, Limit]:

@@ -16,13 +16,13 @@ from gateway.aio.tasks.waiting import wait_or_set
 from gateway.aio.transport.error_text import explain
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkReport
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.values.limit import Limit
 from gateway.kit.connection import raise_if_cancelled
-from gateway.kit.device_health import DeviceHealth
+from gateway.kit.device_health import DeviceHealth, SharedLinkState
 from gateway.kit.line_queue import URGENCY, Urgency
 from gateway.kit.line_watch import Lines, LineWatch
 from gateway.kit.lost_values import STORAGE_CHECK_NS, Losable, LostValues
@@ -80,6 +80,7 @@ class Polling:
         for layout, polled in self._layouts.items():
             self._by_device.setdefault(layout.device, []).append(polled)
         self._lines: Final = LineWatch(lines)
+        self._shared: Final = tuple(dict.fromkeys(one.line for one in devices.values() if one.line.devices))
         self._halted: Final[dict[str, str]] = {}  # reasons by device, or under "" for all devices
         self._overdue: Final[list[Responses]] = []  # reads whose timers have expired
         self._is_running = self._is_link_lost = False
@@ -240,11 +241,22 @@ class Polling:
                 self._publish(read)
         now_ns = self._clock.monotonic_ns()
         self._start(self._schedule.due(now_ns))
+        for line in self._shared:
+            if (health := line.grant_retry(now_ns, partial(self._free_until_ns, line))) is not None:
+                self.read_now(health.name)
         self._lost.on_deadline(now_ns)
         self._changed.clear()
         self._next_scan_ns = self._schedule.deadline_ns()
-        times = [at_ns for at_ns in (self._next_scan_ns, self._lost.deadline_ns) if at_ns is not None]
+        deadlines = (self._next_scan_ns, self._lost.deadline_ns, *(line.deadline_ns for line in self._shared))
+        times = [at_ns for at_ns in deadlines if at_ns is not None]
         return max(0, min(times) - now_ns) / 1e9 if times else None
+
+    def _free_until_ns(self, line: SharedLinkState) -> int:
+        return self._schedule.free_until_ns(
+            lambda polled: (
+                polled.took_ns if polled.health.line is line and not polled.health.is_demoted else None
+            )
+        )
 
     def _scan_now(self, polled: PolledLayout) -> None:
         if self._is_running:
@@ -287,11 +299,13 @@ class Polling:
         self._lines.scan_started(polled.layout, read.started_ns)
         has_succeeded = await self._perform(read)
         now_ns = self._clock.monotonic_ns()
-        took_ns = now_ns - read.started_ns if has_succeeded else 0
+        took_ns = polled.took_ns = now_ns - read.started_ns if has_succeeded else 0
         self._lines.scan_ended(polled.layout, now_ns, took_ns=took_ns, every_ns=polled.every_ns)
         self.paused_scans += read.is_paused
         polled.health.scan_count += has_succeeded and not read.is_paused
         again_ns = now_ns + STORAGE_CHECK_NS if read.is_paused else None
+        if polled.every_ns and not (has_succeeded or read.is_rejected or polled.health.has_battery):
+            again_ns = again_ns or now_ns + polled.health.retry_ns  # its next slot may be hours away
         defer_ns = max(CONTINUOUS_NS, self._sink.pause_ns())
         self._start(self._schedule.done(polled, now_ns, defer_ns=defer_ns, again_ns=again_ns))
         if polled.is_requested:
@@ -318,7 +332,7 @@ class Polling:
             else:
                 self._take(read, await self._read(polled.layout))
         except self._losses as error:
-            failure = explain(error)
+            failure, read.is_rejected = explain(error), isinstance(error, AccessRejectedError)
         except (asyncio.CancelledError, SystemExit) as error:
             failure = f"the driver raised {type(error).__name__}"  # unless `raise_if_cancelled` raises
             if read.has_published and is_cancelling():  # the link stops during a long scan
@@ -363,6 +377,7 @@ class Polling:
         if polled.health.record_response():
             self._update_reason(polled.health)
             self.read_now(polled.layout.device)
+            self._changed.set()  # its line retries the next device
         if self._is_link_lost:
             self.link_up()
 
@@ -399,7 +414,9 @@ class Polling:
         else:
             self._lose_layout(polled)
         now_ns = self._clock.monotonic_ns()
-        if polled.health.record_failure(reason, now_ns, sent_ns=read.started_ns):
+        if polled.health.record_failure(
+            reason, now_ns, sent_ns=read.started_ns, is_rejection=read.is_rejected
+        ):
             for other in self._by_device[polled.layout.device]:
                 self._lose_layout(other)
         self._lost.on_deadline(self._clock.monotonic_ns())

@@ -38,6 +38,7 @@ class PolledLayout:
         self.is_lost = False  # all values are marked as lost, or will be when storage accepts that
         self.named: set[int] | None = None  # the columns of the next named read, while a task serves them
         self.response_count = 0
+        self.took_ns = 0  # the duration of the last scan, including its time in the queue
         self.batch_ns = -1  # monotonic time of the last batch
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
@@ -59,6 +60,7 @@ class Responses:
         self.missing = len(polled.layout if columns is None else columns)  # values that are still expected
         self.reason = ""
         self.is_closed = False
+        self.is_rejected = False  # the device responded with a rejection
         self.has_published = False
         self.is_paused = False  # a batch was discarded because storage is full
         self.timer: asyncio.TimerHandle | None = None  # expires at `due_ns`

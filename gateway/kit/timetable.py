@@ -51,6 +51,12 @@ class Timetable:
         """Return the earliest due time, or None."""
         return min(self._due.values(), default=None)
 
+    def latest_ns(self) -> int | None:
+        """Return until when the periodic requests can wait without losing their rate, or None."""
+        return min(
+            (self._due[name] + period.every_ns // 2 for name, period in self._periods.items()), default=None
+        )
+
     def take(self, now_ns: int) -> list[str]:
         """Return the names that are due, and reschedule the periodic ones, keeping
         their phase if possible.

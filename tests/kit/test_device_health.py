@@ -3,12 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.models import Demote
-from gateway.kit.device_health import (
-    UNREACHABLE_RETRY_NS,
-    UNRESPONSIVE_SHARE,
-    DeviceHealth,
-    SharedLinkState,
-)
+from gateway.kit.device_health import UNRESPONSIVE_SHARE, DeviceHealth, SharedLinkState
 
 S = 10**9
 DEMOTE = Demote(after=3, retry="30s")  # type: ignore[call-arg]  # as users write it
@@ -49,7 +44,15 @@ def test_unresponsive_devices_get_a_limited_share_of_the_line() -> None:
         count * UNRESPONSIVE_SHARE * 2 * S for count in (1, 2, 3)
     ]
     devices[0].demote(0, took_ns=S // 100)
-    assert devices[0].retry_at_ns == UNREACHABLE_RETRY_NS, "an intermediary reports the failure immediately"
+    assert devices[0].retry_at_ns == 30 * S, "an intermediary reports the failure immediately"
+
+
+def test_a_rejection_and_a_battery_keep_the_slow_pace() -> None:
+    plain, rejecting, battery = DeviceHealth("a"), DeviceHealth("b"), DeviceHealth("c", has_battery=True)
+    for _ in range(3):
+        for device in plain, rejecting, battery:
+            device.record_failure("no", 0, is_rejection=device is rejecting)
+    assert [device.retry_at_ns for device in (plain, rejecting, battery)] == [5 * S, 30 * S, 30 * S]
 
 
 def test_device_that_never_responded_while_others_do_is_absent() -> None:

@@ -244,7 +244,12 @@ def test_lost_connection_is_reported_once_and_reopened(caplog: pytest.LogCapture
 
     run_script(script)
     logged = [record.message for record in caplog.records]
-    assert logged == ["link is up", "link is down, reconnecting", "link is up again"]
+    assert logged == [
+        "link is up",
+        "link is down, reconnecting",
+        "link is still down, for a different reason",  # it was cut, and is now refused
+        "link is up again",
+    ]
 
 
 def test_dropped_connection_and_connect_timeout_are_reported() -> None:

@@ -102,10 +102,10 @@ def test_unresponsive_device_goes_bad_is_polled_less_often_and_recovers() -> Non
         assert (rig.device("a").state, rig.device("a").reason) == ("demoted", "no answer")
         reads = rig.reads["a/fast"]
         await asyncio.sleep(300)
-        assert 9 <= rig.reads["a/fast"] - reads <= 11
+        assert 50 <= rig.reads["a/fast"] - reads <= 60
         assert len(rig.sink.for_tag("slow")) == 2, "a loss is reported once"
         rig.unresponsive.clear()
-        await asyncio.sleep(31)
+        await asyncio.sleep(5.1)
         assert rig.sink.points["a/fast"] == (7, "good")
         assert rig.sink.points["a/slow"] == (None, "bad/invalid"), "not ten minutes later"
 

@@ -8,11 +8,11 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.core.batch import ScanPart
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.values.limit import Limit
 from gateway.kit.connection import LocalLink
-from gateway.kit.device_health import DeviceHealth
+from gateway.kit.device_health import DeviceHealth, SharedLinkState
 from gateway.kit.line_queue import LineQueue
 from gateway.kit.polling import Polling, Reading
 from tests.aio.memory import LoopClock
@@ -25,7 +25,8 @@ S, WIDTH, LOST = 10**9, 6, "bad/comm-lost"
 class Rig:
     """Devices on one line. Tags are requested singly, backwards. A value is the time of its response."""
 
-    def __init__(self, *, devices="a", period_s=600, takes_s=0.1, at_once=1, limits=None, fast_s=0):
+    def __init__(self, *, devices="a", period_s=600, takes_s=0.1, at_once=1, limits=None, fast_s=0, **health):
+        self.error = LinkError("no response")
         self.sink, self.line = RecordingSink(), LineQueue("bus 1", LoopClock(), at_once=at_once)
         self.takes_s, self.silent, self.requests = takes_s, set(), []
         layouts = [
@@ -42,7 +43,7 @@ class Rig:
             periods[Layout(device="a", scan="fast", points=points)] = fast_s * S
         self.polling = Polling.of_requests(
             periods, self.scan, sink=self.sink, clock=LoopClock(),
-            devices={name: DeviceHealth(name) for name in devices},
+            devices={name: DeviceHealth(name, **health) for name in devices},
             lines=lambda: dict.fromkeys(devices, self.line), limits=limits and dict.fromkeys(layouts, limits),
         )  # fmt: skip
 
@@ -52,7 +53,7 @@ class Rig:
                 self.requests.append(column)
                 await asyncio.sleep(self.takes_s)
             if self.silent & {column, layout.device}:
-                raise LinkError("no response")
+                raise self.error
             take(Reading(columns=(column,), values=(now_ns(),), source_time_ns=column))
 
     def parts(self):
@@ -152,7 +153,7 @@ def test_a_lost_link_ends_scans_in_progress_and_any_response_restores_all_device
         rig.polling.link_lost("cable")
         for _ in range(2):
             assert {*rig.qualities("a"), *rig.qualities("b")} == {LOST}
-            await asyncio.sleep(5)
+            await asyncio.sleep(2)
         assert {device.reason for device in rig.report().devices} == {"cable"}
         rig.polling.read_tags("a", ["0"])
         await asyncio.sleep(5)
@@ -253,3 +254,30 @@ def test_classes_of_one_device_that_overload_the_line_together_are_reported():
         assert "bus 1 is overloaded" in rig.report().warning
 
     simulate(scenario, period_s=1, takes_s=0.16, fast_s=1)
+
+
+@pytest.mark.parametrize(
+    ("error", "has_battery", "attempts"),
+    [(LinkError, False, 12), (LinkError, True, 1), (AccessRejectedError, False, 1)],
+)
+def test_a_silent_device_is_retried_before_its_next_scan(error, has_battery, attempts):
+    async def scenario(rig):
+        rig.silent, rig.error = {"a"}, error("no")
+        await asyncio.sleep(60)
+        assert len(rig.requests) == attempts
+
+    simulate(scenario, has_battery=has_battery)
+
+
+def test_silent_devices_take_turns_on_a_shared_line():
+    async def scenario(rig):
+        rig.silent = set("bcdef")
+        await asyncio.sleep(60)
+        rig.silent = set("bcde")
+        await asyncio.sleep(12)
+        assert set(rig.qualities("f")) == {"good"}
+        rig.silent = set()
+        await asyncio.sleep(8)
+        assert {quality for device in "abcdef" for quality in rig.qualities(device)} == {"good"}
+
+    simulate(scenario, devices="abcdef", line=SharedLinkState(), silence_ns=S)

@@ -32,6 +32,7 @@ from gateway.kit.device_health import DeviceHealth
 from gateway.kit.parse_error_log import ParseErrorLog
 from gateway.kit.timetable import Timetable
 from gateway.kit.unmapped_points import GATHER_NS
+from gateway.pipeline.flow.scans.schedule import FOREVER_NS
 
 _log = logging.getLogger("drivers.dnp3")
 
@@ -324,6 +325,10 @@ class Device:
     def deadline_ns(self) -> int | None:
         """Return when `on_deadline` must next be called, or None."""
         return self._timetable.next_ns()
+
+    def free_until_ns(self) -> int:
+        """Return until when another outstation may hold a shared line, without costing this one a poll."""
+        return 0 if self._tasks else self._timetable.latest_ns() or FOREVER_NS
 
     def on_deadline(self, now_ns: int) -> None:
         """Queue the tasks that are due."""

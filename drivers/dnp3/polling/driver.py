@@ -43,6 +43,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.pair.duty import OutputGate
 from gateway.core.ports import Sink
+from gateway.kit.device_health import SharedLinkState
 from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.lost_events import report_lost_events, report_overflow
 from gateway.kit.lost_values import LostValues
@@ -83,6 +84,7 @@ class Dnp3Driver:
         self._remotes: Final = {remote.session: remote for remote in make_remotes(self)}
         self.remotes: Final = {device.name: device for device in self._remotes.values()}
         self.devices: Final = {name: device.health for name, device in self.remotes.items()}
+        self._line: Final = next((health.line for health in self.devices.values()), SharedLinkState())
         self._commands, executor = make_commands(self)
         self._executor: Final = executor
         self.execute: Final = executor.execute
@@ -355,6 +357,8 @@ class Dnp3Driver:
             self._lost.on_deadline(now_ns)
             if self._renewals is not None:
                 self._renewals.on_deadline(now_ns)
+            if (health := self._line.grant_retry(now_ns, self._free_until_ns)) is not None:
+                self.remotes[health.name].read_now(now_ns)
             for remote in self._remotes.values():
                 deadline_ns = remote.deadline_ns()
                 if deadline_ns is not None and deadline_ns <= now_ns:
@@ -363,8 +367,13 @@ class Dnp3Driver:
         except Exception as error:  # noqa: BLE001 - re-raised from `run` for the supervisor
             self.endpoint.fail(error)
 
+    def _free_until_ns(self) -> int:
+        if any(session.is_busy for session in self._remotes):  # also with a command
+            return 0
+        return min(remote.free_until_ns() for remote in self._remotes.values())
+
     def _set_timer(self) -> None:
-        times = self._lost.deadline_ns, self._writer.deadline_ns
+        times = self._lost.deadline_ns, self._writer.deadline_ns, self._line.deadline_ns
         deadlines = [at_ns for at_ns in times if at_ns is not None]
         if self._renewals is not None:
             deadlines.append(self._renewals.deadline_ns)

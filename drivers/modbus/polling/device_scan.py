@@ -82,6 +82,7 @@ class Device:
         counter: WatchdogCounter | None = None,
         line: SharedLinkState | None = None,
         scratch: ScratchWrite | None = None,
+        heartbeat_ns: int = 0,
     ) -> None:
         """Initialise the device.
 
@@ -95,6 +96,7 @@ class Device:
         self.adaptive_timeout: Final = adaptive_timeout
         self.counter: Final = counter
         self.scratch: Final = scratch
+        self.heartbeat_ns: Final = heartbeat_ns  # the interval of its heartbeat; 0 without one
         self._timeout_ns: Final = timeout_ns
         self.attempts: Final = attempts
         self.scans: list[Scan] = []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -17,6 +17,7 @@ from drivers.modbus.polling.link_load import LinkLoad
 from drivers.modbus.polling.parallel import OVERLOAD_EVENTS, AutomaticParallelism
 from drivers.modbus.polling.request_queue import ConnectionPhase, RequestQueue
 from drivers.modbus.polling.requests import URGENT_MAX, Reply, Request
+from drivers.modbus.polling.retries import Retries
 from drivers.modbus.polling.scanning import Scanning
 from drivers.modbus.polling.write_targets import WriteTargets
 from drivers.modbus.transport import AnySession
@@ -26,6 +27,7 @@ from gateway.aio.link_report import link_report
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult
 from gateway.core.contracts.gated_driver import WriteGuard
 from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
@@ -33,6 +35,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
+from gateway.pipeline.commands.checks import HEARTBEAT_ISSUER
 
 # maximum queueing time of the reads that probe for parallel request support
 _PARALLEL_PROBE_TIMEOUT_NS: Final = 10_000_000_000
@@ -83,6 +86,7 @@ class ModbusDriver:
         self._connections: Final = (
             ConnectionHistory(endpoint.traffic, session.counters) if is_network else None
         )
+        self._retries: Final = Retries(self.units, session.counters, self._pulse_ends_ns)
         self._queue: Final = RequestQueue(
             session,
             sink=sink,
@@ -97,6 +101,7 @@ class ModbusDriver:
             renew=self._renew,
             is_read_only=self._guard.is_read_only,
             start_attempt=endpoint.start_attempt,
+            retry_timeout_ns=self._retries.timeout_ns,
         )
         line = "the connection" if is_network else "the serial line"
         self._load: Final = LinkLoad(line, session.counters, self.units, clock.monotonic_ns())
@@ -141,7 +146,7 @@ class ModbusDriver:
         self.store_pulses_in: Final = commands.pulses.use_store
         self.is_pulsing: Final = commands.pulses.is_pulsing
         self.end_pulses: Final = commands.pulses.end_all
-        self.execute: Final = commands.execute
+        self._execute: Final = commands.execute
         self.precheck: Final = commands.precheck
         self.busy_reason: Final = commands.busy_reason
         self.validate_command: Final = commands.validate_command
@@ -242,6 +247,7 @@ class ModbusDriver:
                     self._queue.inquiries.append(job)
             elif job.__class__ is Request and not job.reply.done():
                 job.reply.set_result(event)
+                self._retries.command_ns = now_ns
             if event.__class__ is TimedOut and event.was_sent and watch is not None:
                 watch.on_timeout(job)
             if self._parallelism is not None and event.__class__ in OVERLOAD_EVENTS:
@@ -317,6 +323,9 @@ class ModbusDriver:
         """Return the depths and limits of the link's queues."""
         return (*self._queue.levels(), *self.endpoint.levels())
 
+    def _pulse_ends_ns(self) -> list[int]:
+        return self._pulses.end_times_ns()
+
     def _drop(self, job: ReadJob) -> None:
         """Discard a queued read whose scan has been aborted."""
         scan = job.scan
@@ -338,13 +347,17 @@ class ModbusDriver:
             self.endpoint.fail(error)
 
     def _tick(self, now_ns: int) -> None:
-        """Start due scans and retries of busy devices."""
+        """Start due scans and the retries of busy and silent devices."""
         if self.scanning.advance_by_ns is not None:
             self.scanning.advance()
         self._queue.on_deadline(now_ns)
         if self._watch is not None:
             self._watch.check(now_ns)
         self.scanning.start(self.scanning.schedule.due(now_ns), now_ns)
+        if self._retries.line.deadline_ns is not None:
+            is_idle = not (self._queue or self.session.in_flight)
+            if (device := self._retries.grant(now_ns, self.scanning.schedule, is_idle=is_idle)) is not None:
+                self.scanning.read_now(device.scans, now_ns)
         self._queue.fill(now_ns)
         if self._queue.phase is ConnectionPhase.UP or self._queue:
             self.endpoint.wake()
@@ -352,7 +365,11 @@ class ModbusDriver:
 
     def _set_timer(self) -> None:
         deadline_ns = self.scanning.schedule.deadline_ns()
-        for other_ns in (self._queue.deadline_ns(), self.scanning.advance_by_ns):
+        for other_ns in (
+            self._queue.deadline_ns(),
+            self.scanning.advance_by_ns,
+            self._retries.line.deadline_ns,
+        ):
             if other_ns is not None and (deadline_ns is None or other_ns < deadline_ns):
                 deadline_ns = other_ns
         if self._timer is not None:
@@ -444,6 +461,12 @@ class ModbusDriver:
         self._queue.fill(now_ns)
         self.endpoint.wake()
         return await reply
+
+    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
+        """Execute a command; see `CommandTarget`."""
+        if command.issuer == HEARTBEAT_ISSUER:
+            self._retries.record_heartbeat(command.device, self._clock.monotonic_ns())
+        return await self._execute(command, on_sent)
 
     def offline_reason(self, device: str) -> str:
         """Return the reason why a device cannot be written to now, or "" if it can."""

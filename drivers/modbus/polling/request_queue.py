@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import enum
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -18,6 +19,7 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.ports import Sink
 
 YIELD_TO_COMMAND_NS: Final = 2_000_000  # how long a continuous scan yields to a command before checking again
+_GAP_CHECK_NS: Final = 30_000_000  # how often the retry of a silent device looks for a gap between writes
 
 
 class ConnectionPhase(enum.Enum):
@@ -49,11 +51,13 @@ class RequestQueue:
         renew: Callable[[str], None],
         is_read_only: Callable[[], bool],
         start_attempt: Callable[[Attempt], None],
+        retry_timeout_ns: Callable[[Device, int], int | None],
     ) -> None:
         """Initialise the queue.
 
         `changed()` is called when the next deadline changes, and `dropped(job)` for a job whose scan has been
         aborted. `renew(reason)` must replace the connection before anything else is sent.
+        `retry_timeout_ns` is `Retries.timeout_ns`.
         """
         self.phase = ConnectionPhase.LOST
         self.urgent: Final = CommandRequests()
@@ -61,8 +65,7 @@ class RequestQueue:
         self.probe_device: Device | None = None  # device to query next, to test whether the connection works
         self.not_before_ns = 0  # end of the gap after the last response, or of the pause after connecting
         self._reads: deque[ReadJob] = deque()
-        # delayed retries; sorted, because all have the same delay
-        self._delayed: deque[tuple[int, ReadJob]] = deque()
+        self._delayed: deque[tuple[int, ReadJob]] = deque()  # sorted by time
         self.are_reads_held = False  # pauses scans, but not commands, during a parallelism probe
         self._is_gap_awaited = False
         self._resume_ns = 0  # when to resume continuous reads that yielded to a command; 0: none are waiting
@@ -76,6 +79,7 @@ class RequestQueue:
         self._renew: Final = renew
         self._is_read_only: Final = is_read_only
         self._start_attempt: Final = start_attempt
+        self._retry_timeout_ns: Final = retry_timeout_ns
 
     def __bool__(self) -> bool:
         """Return whether any request is waiting to be sent."""
@@ -112,7 +116,8 @@ class RequestQueue:
 
     def put_later(self, jobs: Iterable[ReadJob], at_ns: int) -> None:
         """Queue jobs for a retry at `at_ns`, to give a busy device time."""
-        self._delayed.extend([(at_ns, job) for job in jobs])
+        for job in jobs:
+            bisect.insort(self._delayed, (at_ns, job), key=lambda delayed: delayed[0])
 
     def drain_reads(self) -> list[ReadJob]:
         """Remove and return all queued reads, and discard identification requests.
@@ -184,14 +189,24 @@ class RequestQueue:
                 if job.scan.aborted:
                     self._dropped(job)
                     continue
-                device, job.sent_ns = job.scan.device, now_ns
-                capacity -= 1
-                pdu = job.block.pdu
-                if device.scratch is not None:
-                    pdu = self._with_scratch(pdu, device.scratch)
-                session.request(device.unit, pdu, token=job, timeout_ns=device.timeout_ns, now_ns=now_ns)
+                capacity -= self._send_read(job, now_ns)
             else:
                 return
+
+    def _send_read(self, job: ReadJob, now_ns: int) -> bool:
+        """Send a read, or postpone that of a silent device. Return whether it was sent."""
+        device, pdu = job.scan.device, job.block.pdu
+        is_retry = not device.health.is_responding and device.health.is_demoted
+        timeout_ns = self._retry_timeout_ns(device, now_ns) if is_retry else device.timeout_ns
+        if timeout_ns is None:
+            self.put_later((job,), now_ns + _GAP_CHECK_NS)
+            self._changed()
+            return False
+        if device.scratch is not None:
+            pdu = self._with_scratch(pdu, device.scratch)
+        job.sent_ns = now_ns
+        self._session.request(device.unit, pdu, token=job, timeout_ns=timeout_ns, now_ns=now_ns)
+        return True
 
     def _send_request(self, device: Device, pdu: bytes, token: object, now_ns: int) -> None:
         pdu = self._with_scratch(pdu, device.scratch)

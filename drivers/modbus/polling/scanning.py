@@ -10,7 +10,6 @@ from typing import Final
 from drivers.modbus.polling.device_scan import (
     BUSY_WAIT_NS,
     REJECTED_RETRY_MAX_NS,
-    Device,
     NextStep,
     ReadJob,
     Scan,
@@ -66,7 +65,6 @@ class Scanning:
         self._ended: list[Scan] = []  # the continuous ones among these scans; they pause together
         self._ready: list[Scan] = []  # scans that can start because others have finished
         self._times: Final = tuple(scans.values())
-        self._units: Final[Mapping[str, Device]] = {scan.device.name: scan.device for scan in self.scans}
         for scan, every_ns, _offset in self._times:
             scan.every_ns, scan.is_continuous = every_ns, not every_ns
             scan.retry_interval_max_ns = max(REJECTED_RETRY_MAX_NS, every_ns // 10)
@@ -112,9 +110,9 @@ class Scanning:
             health = scan.device.health
             if self._queue.phase is ConnectionPhase.LOST:
                 self._skip(scan, now_ns)
-            elif not health.is_responding and health.is_backing_off(now_ns):
+            elif not health.is_responding and health.is_demoted and health.retry_at_ns:  # until its turn
                 self.report_lost(scan, health.reason)
-                self._done(scan, now_ns, again_ns=health.retry_at_ns)
+                self._done(scan, now_ns, defer_ns=_LOST_WAIT_NS)
             elif is_blocked:
                 self.paused_scans += 1
                 self._done(scan, now_ns, again_ns=now_ns + STORAGE_CHECK_NS)
@@ -349,18 +347,15 @@ class Scanning:
         if not scan.aborted:
             device.mark_reachable()
             self.catch_up(device.scans, now_ns)
-            # Other devices may have recovered too: try one, and if it responds, the next.
-            lost_device = next((candidate for candidate in self._units.values() if candidate.is_lost), None)
-            if lost_device is not None:
-                lost_device.on_reconnect()
-                self.catch_up(lost_device.scans, now_ns)
+            self._changed()  # the line retries the next device
             return None
         if not self._queue.phase.keeps_requests:
             return None
         device.lost()
         for other in device.scans:
             self.report_lost(other, device.health.reason)
-        return device.health.retry_at_ns if device.health.is_demoted else now_ns + _LOST_WAIT_NS
+        self._changed()
+        return now_ns + _LOST_WAIT_NS
 
     def _done(self, scan: Scan, now_ns: int, *, defer_ns: int = 0, again_ns: int | None = None) -> None:
         before_ns = self.schedule.deadline_ns()

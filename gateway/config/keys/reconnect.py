@@ -19,10 +19,19 @@ class Reconnect(Model):
         "1s", validate_default=True, alias="min", description="Initial delay before reconnecting."
     )
     max_ns: Annotated[int, Duration("10ms", "1d")] = Field(
-        "1m", validate_default=True, alias="max", description="Maximum delay before reconnecting."
+        "5s",
+        validate_default=True,
+        alias="max",
+        description="Maximum delay before reconnecting. Unless it is set, the delay after a rejected login "
+        "grows to a minute, and a higher `min` applies.",
     )
 
+    @property
+    def has_max(self) -> bool:
+        """Whether the user has set `max`."""
+        return "max_ns" in self.model_fields_set
+
     def problems(self) -> Iterable[Problem]:
-        if self.min_ns > self.max_ns:
+        if self.has_max and self.min_ns > self.max_ns:
             problem = f"min {duration_text(self.min_ns)} above max {duration_text(self.max_ns)}"
             yield Problem(("reconnect",), problem, "min at or below max")

@@ -40,11 +40,11 @@ class Demote(Model):
         description="Number of consecutive failures after which the device is considered offline.",
     )
     retry_ns: Annotated[int, Duration("100ms", "1d")] = Field(
-        "30s",
+        "5s",
         validate_default=True,
         alias="retry",
-        description="Minimum interval between retries while the device is offline. Offline devices together "
-        "use at most 1/30 of their link's time; if there are many, they are retried less often.",
+        description="Minimum interval between retries while the device is offline. On a shared line, offline "
+        "devices take turns in the time that the others leave free.",
     )
 
 

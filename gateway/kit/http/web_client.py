@@ -13,7 +13,7 @@ from gateway.aio.transport.pump import Owner, Pump, Traffic
 from gateway.config.keys.web_address import WebAddress, parse_url
 from gateway.config.keys.web_client import HEADER_VALUE, TOKEN_PLACEHOLDER, WebClientKeys
 from gateway.core.clock import Clock
-from gateway.core.errors import LinkError, Problem
+from gateway.core.errors import AccessRejectedError, LinkError, Problem
 from gateway.kit.http.http_client import OAUTH_RESPONSE_BYTES_MAX, USER_AGENT
 from gateway.kit.http.oauth import (
     AccessToken,
@@ -25,7 +25,7 @@ from gateway.kit.http.oauth import (
 from gateway.kit.one_shot import open_once
 
 
-class LoginError(LinkError):
+class LoginError(AccessRejectedError):
     """The credentials are unusable, or the token endpoint has rejected them."""
 
 

@@ -42,6 +42,7 @@ _SESSION_LOST: Final = (
     "the broker has lost the session, so messages may be missing: enable its persistence, or raise "
     "session_expiry"
 )
+_TEMPORARY: Final = frozenset({ReasonCode.SERVER_UNAVAILABLE, ReasonCode.SERVER_BUSY})
 
 
 class NotPublished(LinkError):
@@ -169,6 +170,8 @@ class BrokerConnection:
                 reason = f"the message has {event.size_bytes} bytes, the broker accepts {event.limit_bytes}"
                 _resolve(event.token, NotPublished(reason))
             case events.ConnectRejected():
+                if event.reason not in _TEMPORARY:
+                    self.endpoint.record_rejection()
                 self.endpoint.drop(f"the broker rejected the connection: {self._explain(event)}")
             case events.Disconnected():
                 if event.reason == ReasonCode.SESSION_TAKEN_OVER:

@@ -95,6 +95,7 @@ class _Pulse:
         self.is_timed = expires_ns is None  # its time is not over
         self.is_failing = False  # its end has failed, and nothing suggests that the next attempt will succeed
         self.waiting = 0  # commands
+        self.ends_ns = 0  # the time of its end; 0 until the output is on
 
     @property
     def rejects_commands(self) -> bool:
@@ -199,6 +200,14 @@ class Pulses(Generic[OutputT]):
         """Return whether a pulse has begun whose time is not over."""
         return any(pulse.is_timed for pulse in self._active.values())
 
+    def end_times_ns(self) -> list[int]:
+        """Return when the line is needed to end each pulse on time, or 0 for one that is beginning."""
+        return [
+            pulse.ends_ns
+            for pulse in self._active.values()
+            if pulse.expires_ns is None and not pulse.is_failing
+        ]
+
     async def end_all(self) -> None:
         """End all pulses now and begin no more; see `PulsingDriver.end_pulses`."""
         self._closing.set()
@@ -295,6 +304,7 @@ class Pulses(Generic[OutputT]):
             return
         failure = await self._switch.turn_on(command, output, duration_ns)
         begun.set_result(failure)
+        pulse.ends_ns = self._clock.monotonic_ns() + (duration_ns if failure is None else 0)
         if failure is None and await _is_set_within(self._closing, duration_ns / 1e9):
             self._log.warning(
                 "pulse ends early because its link is closing", extra={"target": command.target}

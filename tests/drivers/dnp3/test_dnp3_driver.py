@@ -257,21 +257,24 @@ def test_unresponsive_outstation_does_not_delay_the_others() -> None:
     run_driver(site() + more, script)
 
 
-def test_offline_outstations_use_little_time_on_a_shared_line() -> None:
+@pytest.mark.parametrize(("every", "share"), [("1m", 1 / 2), ("2s", 1 / 30)])
+def test_offline_outstations_use_the_free_time_of_a_shared_line(every: str, share: float) -> None:
     more = "".join(
         f'  gone{number}: {{link: line, remote: {number}, tags: {{a: {{at: "ai:0"}}}}}}\n'
         for number in (11, 12, 13)
     )
 
     async def script(rig: Rig) -> None:
-        await asyncio.sleep(7200)
+        await asyncio.sleep(100)
         before = rig.driver.counts(0).timeouts
-        await asyncio.sleep(36_000)
+        await asyncio.sleep(600)
         silent_s = (rig.driver.counts(0).timeouts - before) * 5
-        assert 0 < silent_s <= 36_000 / 30
+        assert 0.7 * share <= silent_s / 600 <= 1.05 * share
         assert rig.driver.devices["rtu"].state == "ok"
 
-    run_driver(site("shared_line: true, integrity: 0s, poll: {class1: 1m}, keep_alive: 0s") + more, script)
+    run_driver(
+        site(f"shared_line: true, integrity: 0s, poll: {{class1: {every}}}, keep_alive: 0s") + more, script
+    )
 
 
 def test_outstation_with_unresponsive_link_layer_is_still_retried() -> None:

@@ -160,7 +160,7 @@ def test_defaults_of_a_link() -> None:
         1,
         125,
     )
-    assert (link.reconnect.min_ns, link.reconnect.max_ns) == (1_000_000_000, 60_000_000_000)
+    assert (link.reconnect.min_ns, link.reconnect.max_ns) == (1_000_000_000, 5_000_000_000)
 
 
 def test_zero_is_a_value_that_may_be_written() -> None:

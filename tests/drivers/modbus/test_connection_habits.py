@@ -198,9 +198,9 @@ def test_peer_that_closes_without_responding_is_down_and_not_flooded() -> None:
         reason = "closed by peer without a response; the device may accept only one client"
         assert rig.driver.devices["d"].reason == rig.driver.endpoint.last_error == reason
         await asyncio.sleep(300)
-        assert len(plc.network.wires) < 20
+        assert len(plc.network.wires) < 100
         plc.reply = Plc.normal_response
-        await asyncio.sleep(61)
+        await asyncio.sleep(5.1)
         assert rig.shown.points["d/a"] == (7, "good")
 
     driven(LINK % "" + ONE, script, plc=plc)
@@ -218,7 +218,7 @@ def test_dead_unit_is_demoted_although_connections_keep_closing() -> None:
         await asyncio.sleep(10)
         before = len(plc.times(2))
         await asyncio.sleep(90)
-        assert len(plc.times(2)) - before <= 6
+        assert len(plc.times(2)) - before <= 90 / 5
         assert {text for _at, _value, text in rig.shown.history_of("d1/a")} == {"good"}
         assert len(rig.shown.history_of("d1/a")) > 95
 
@@ -339,10 +339,10 @@ def test_a_dead_device_behind_a_live_connection_costs_few_connections() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(600)
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
-        assert len(plc.network.wires) < 25
-        assert len(plc.asked) < 30
+        assert len(plc.network.wires) < 600 / 10
+        assert len(plc.asked) < 600 / 5
         plc.alive = 0
-        await asyncio.sleep(35)
+        await asyncio.sleep(10)
         assert rig.shown.points["d/a"] == (7, "good")
 
     driven(LINK % "" + ONE, script, plc=plc)
@@ -550,7 +550,7 @@ def test_bad_response_for_one_register_does_not_affect_others() -> None:
 def test_read_now_polls_a_demoted_device_immediately() -> None:
     plc = Plc(1, 2)
     site = (
-        'devices:\n  d: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16}}}\n'
+        'devices:\n  d: {link: plc, unit: 1, demote: {retry: 1h}, tags: {a: {at: "hr:0", type: uint16}}}\n'
         '  e: {link: plc, unit: 2, tags: {a: {at: "hr:0", type: uint16}}}\n'
     )
 
@@ -593,10 +593,10 @@ def test_peer_that_greets_and_closes_is_down_and_not_flooded() -> None:
                 plc.network.wire.feed(b"\r\n")
                 await asyncio.sleep(0.01)
                 plc.network.wire.close_by_peer()
-        assert len(plc.network.wires) < 15
+        assert len(plc.network.wires) < 30
         assert rig.shown.points["d/a"] == (None, "bad/comm-lost")
         plc.reply = Plc.normal_response
-        await asyncio.sleep(61)
+        await asyncio.sleep(10)
         assert rig.shown.points["d/a"] == (7, "good")
 
     driven(LINK % "" + ONE, script, plc=plc)

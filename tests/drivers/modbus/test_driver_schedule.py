@@ -89,12 +89,12 @@ def test_continuous_scan_does_not_spin_while_device_is_offline() -> None:
         await asyncio.sleep(2)
         before = len(plc.asked)
         await asyncio.sleep(300)
-        assert 9 <= len(plc.asked) - before <= 11  # once in 30 s
+        assert 40 <= len(plc.asked) - before <= 60  # 5 s after each timeout
         plc.network.is_listening = False
         plc.network.wire.reset()
         await asyncio.sleep(300)
         plc.network.is_listening, plc.silent = True, set()
-        await asyncio.sleep(61)
+        await asyncio.sleep(8)
         assert rig.shown.points["d/a"] == (7, "good")
 
     driven(ONE % ("", "continuous", ""), script, plc=plc)

@@ -21,9 +21,12 @@ from drivers.opcua.client.connection.session import ServerSession, describe_erro
 from drivers.opcua.client.connection.trust import ServerTrust, load_user_certificate
 from drivers.opcua.client.link import DEPRECATED_POLICIES, OpcUaLink
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.core.errors import LinkError
+from gateway.core.errors import AccessRejectedError, LinkError
 
 CLOSE_TIMEOUT_S: Final = 1.0
+_REJECTED_LOGINS: Final = frozenset(
+    {StatusCode.BadUserAccessDenied, StatusCode.BadIdentityTokenInvalid, StatusCode.BadIdentityTokenRejected}
+)
 _MODES: Final = {
     "sign_encrypt": ua.MessageSecurityMode.SignAndEncrypt,
     "sign": ua.MessageSecurityMode.Sign,
@@ -50,6 +53,7 @@ async def open_session(
     fails.
     """
     reasons: list[str] = []
+    is_rejected = False
     for url in (model.url, *model.standby):
         try:
             async with asyncio.timeout(connect_timeout_s(model)):
@@ -59,8 +63,9 @@ async def open_session(
             reasons.append(f"{url}: no response within {model.timeout_ns / 1e9:g} s")
         except (OSError, LinkError, ua.UaError) as error:
             reasons.append(f"{url}: {describe_error(error)}")
+            is_rejected |= getattr(error, "code", None) in _REJECTED_LOGINS
     else:
-        raise LinkError("; ".join(reasons))
+        raise (AccessRejectedError if is_rejected else LinkError)("; ".join(reasons))
     session = ServerSession(client, url, model.timeout_ns / 1e9, is_reactivated=is_reactivated)
     try:
         yield session

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import Final, Generic, TypeVar
 
 Key = TypeVar("Key", bound=Hashable)
@@ -12,6 +12,7 @@ Key = TypeVar("Key", bound=Hashable)
 STAGGER_SHARE: Final = 10  # scans of one class start within 1/10 of their period, at most STAGGER_LIMIT_NS
 STAGGER_LIMIT_NS: Final = 1_000_000_000
 GRID_NS: Final = 50_000_000  # scans start together on this grid, since waking the loop costs more than a scan
+FOREVER_NS: Final = 1 << 63
 
 
 class ScanGrid:
@@ -90,6 +91,19 @@ class ScanSchedule(Generic[Key]):
     def deadline_ns(self) -> int | None:
         """Return when `due` must next be called, or None if nothing is scheduled."""
         return self._heap[0][0] if self._heap else None
+
+    def free_until_ns(self, took_ns: Callable[[Key], int | None]) -> int:
+        """Return until when the scans can wait, and still each end before its following slot.
+
+        `took_ns(key)` returns how long a scan takes, or None if it does not count while it is not running.
+        """
+        until_ns = FOREVER_NS
+        for entry in self._entries.values():
+            if entry.is_running:
+                return 0
+            if (needed_ns := took_ns(entry.key)) is not None:
+                until_ns = min(until_ns, entry.next_ns + max(0, entry.every_ns - needed_ns))
+        return until_ns
 
     def due(self, now_ns: int) -> list[Key]:
         """Return the scans to start now. Call `done` for each when it ends."""

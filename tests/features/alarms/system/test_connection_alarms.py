@@ -127,11 +127,13 @@ def test_a_slowly_scanned_device_has_its_alarm_before_it_is_demoted(play, config
     play(scenario)
 
 
-@pytest.mark.parametrize(("dead", "alarms"), [({1}, {"u1:connection lost"}), ({1, 2}, set())])
-def test_on_an_idle_link_only_a_device_that_fails_alone_is_blamed(play, configuration, dead, alarms):
+@pytest.mark.parametrize(
+    ("scanned", "dead", "alarms"), [({1}, {1}, {"u1:connection lost"}), ({1, 2}, set(UNITS), set())]
+)
+def test_on_an_idle_link_only_a_device_that_fails_alone_is_blamed(play, configuration, scanned, dead, alarms):
     async def scenario(bus):
         configuration["scan"]["rare"] = "24h"
-        for unit in set(UNITS) - dead:
+        for unit in set(UNITS) - scanned:
             configuration["devices"][f"u{unit}"]["defaults"] = {"scan": "rare"}
         async with running_site(bus) as site:
             await asyncio.sleep(10)

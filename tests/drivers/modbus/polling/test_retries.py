@@ -1,0 +1,153 @@
+"""Silent devices are retried in the time that scans, commands, pulses and heartbeats leave free."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import pairwise
+
+import pytest
+
+from gateway.core.command import Outcome
+from tests.drivers.modbus.gateway_rig import in_virtual_time, running
+from tests.drivers.modbus.rig import MS, Plc, Rig, S, driven
+from tests.support.virtual_time import now_ns
+
+pytestmark = pytest.mark.slow
+
+
+def site(units: int, *, every: str = "", link: str = "", first: str = "") -> str:
+    tags = 'tags: {v: {at: "hr:0", type: uint16, write: {}}, horn: {at: "co:5", write: {pulse: 500ms}}}'
+    devices = [
+        f'  d{unit}: {{link: plc, unit: {unit}, tags: {{v: {{at: "hr:0", type: uint16}}}}}}\n'
+        for unit in range(2, units + 1)
+    ]
+    scan = f"scan: {{normal: {every}}}\n" if every else ""
+    return (
+        f"{scan}links: {{plc: {{driver: modbus, host: 127.0.0.1, {link}}}}}\n"
+        f"devices:\n  d1: {{link: plc, unit: 1, {first}{tags}}}\n{''.join(devices)}"
+    )
+
+
+def meters(units: int, *, delay_s: float = 0.025) -> Plc:
+    plc = Plc(*range(1, units + 1))
+    plc.delay_s = delay_s
+    return plc
+
+
+def good(rig: Rig) -> set[int]:
+    return {
+        int(name[1:-2])
+        for name, point in rig.shown.points.items()
+        if name.endswith("/v") and point[1] == "good"
+    }
+
+
+@pytest.mark.parametrize(("returning", "within_s"), [(range(11, 31), 5), ([23], 45)])
+@pytest.mark.parametrize("every", [1, 60])
+def test_meters_are_read_soon_after_a_power_cut(every, returning, within_s):
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(59.9)
+        rig.plc.silent = set(range(11, 31))
+        await asyncio.sleep(70)
+        rig.plc.asked.clear()
+        await asyncio.sleep(60)
+        assert good(rig) == set(range(1, 11))
+        assert {len(rig.plc.times(unit)) for unit in range(2, 11)} == {60 // every}, "no scan is lost"
+        rig.plc.silent -= set(returning)
+        await asyncio.sleep(within_s)
+        assert good(rig) == {*range(1, 11), *returning}
+
+    driven(site(30, every=f"{every}s"), script, plc=meters(30))
+
+
+@pytest.mark.parametrize("every", ["200ms", "continuous"])
+def test_a_line_without_free_time_gives_silent_devices_a_thirtieth(every):
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(1)
+        rig.plc.silent = {2, 3, 4}
+        await asyncio.sleep(10)
+        rig.plc.asked.clear()
+        await asyncio.sleep(95)
+        assert [len(rig.plc.times(unit)) for unit in (2, 3, 4)] == [1, 1, 1]
+        rig.plc.silent = set()
+        await asyncio.sleep(32)
+        assert good(rig) == {1, 2, 3, 4}
+
+    driven(site(4, every=every), script, plc=meters(4, delay_s=0.04))
+
+
+def test_a_device_alone_on_its_link_does_not_wait_for_others():
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(2)
+        rig.plc.silent = {1}
+        await asyncio.sleep(60)
+        rig.plc.silent = set()
+        await asyncio.sleep(8 + 5.5)
+        assert good(rig) == {1}
+
+    driven(site(1, link="timeout: 8s"), script)
+
+
+def test_no_retry_comes_between_successive_commands():
+    async def script(rig: Rig) -> None:
+        rig.plc.silent = {2, 3, 4, 5}
+        await asyncio.sleep(20)
+        await rig.command("d1/v", 0)
+        started_ns = now_ns()
+        for value in range(100):
+            await asyncio.sleep(0.06)
+            assert (await rig.command("d1/v", value)).outcome is Outcome.SENT
+        assert now_ns() - started_ns < 9 * S
+
+    driven(site(5, every="1m"), script, plc=meters(5))
+
+
+@in_virtual_time
+async def test_no_retry_delays_the_end_of_a_pulse(tmp_path):
+    plc = meters(6)
+    plc.silent = {2, 3, 4, 5, 6}
+    async with running(tmp_path, site(6), plc) as gateway:
+        await asyncio.sleep(20)
+        plc.asked.clear()
+        for _ in range(15):
+            result = await gateway.dispatcher.command("d1", "horn", True, issuer="test")
+            assert result.outcome is Outcome.SENT
+            await asyncio.sleep(1.37)
+    times = [at for at, _unit, pdu in plc.asked if pdu[0] == 5]
+    assert max(off - on for on, off in zip(times[::2], times[1::2], strict=True)) <= 600 * MS
+    assert all(plc.times(unit) for unit in plc.silent)
+
+
+@pytest.mark.parametrize("every_ms", [300, 1000])
+@in_virtual_time
+async def test_no_retry_delays_a_heartbeat(tmp_path, every_ms):
+    plc = meters(4)
+    plc.silent = {2, 3, 4}
+    text = site(4, first=f'heartbeat: {{at: "hr:9", every: {every_ms}ms}}, ')
+    async with running(tmp_path, text, plc) as gateway:
+        await asyncio.sleep(15)
+        plc.asked.clear()
+        await asyncio.sleep(40)
+        assert any(plc.times(unit) for unit in plc.silent)
+        plc.silent = set()
+        await asyncio.sleep(35)
+        assert gateway.hub.image.find("d4", "v").value == 7
+    times = [at for at, _unit, pdu in plc.asked if pdu[0] == 6]
+    assert max(later - sooner for sooner, later in pairwise(times)) <= (every_ms + 60) * MS
+
+
+@in_virtual_time
+async def test_a_device_that_is_slower_than_the_heartbeat_returns(tmp_path):
+    plc = meters(2)
+    plc.silent = {2}
+
+    def respond_slowly(plc, request):
+        plc.delay_s = 0.8 if request[1] == 2 else 0.025
+        return plc.normal_response(request)
+
+    plc.reply = respond_slowly
+    async with running(tmp_path, site(2, first='heartbeat: {at: "hr:9", every: 600ms}, '), plc) as gateway:
+        await asyncio.sleep(15)
+        plc.silent = set()
+        await asyncio.sleep(15)
+        assert gateway.hub.image.find("d2", "v").value == 7
