@@ -6,6 +6,8 @@ from typing import Final
 
 from drivers.s7.client import NoResponseError, S7Client
 from drivers.s7.errors import ControllerError
+from drivers.s7.items import Item
+from drivers.s7.variable import Area
 from gateway.core.clock import NS_PER_S, Clock
 
 FAILURES: Final = 3  # consecutive failures after which the mode counts as unknown
@@ -27,6 +29,7 @@ class ModeWatch:
         self._failures = 0  # consecutive failures
         self._drops = 0  # consecutive requests that broke the connection
         self.is_reported = False  # whether the CPU has reported its mode on this connection
+        self._was_reported = False  # on any connection
         self._is_lost = False  # whether this connection has been lost
         self._was_refused = False  # the last request was rejected, and no read has succeeded since
 
@@ -60,9 +63,14 @@ class ModeWatch:
             if error.reconnect_error is not None:
                 self._is_lost = True
                 raise error.reconnect_error from None
+            if self._was_reported and self._drops == 1:
+                # It may have been silent until just now. Its values must not be read without the mode.
+                await client.read_items([Item(Area.FLAGS, 0, 0, 1)])
+                self._due_ns = 0
+                await self.update(client)
         else:
             self._failures = self._drops = 0
-            self.is_reported = True
+            self.is_reported = self._was_reported = True
 
     def read_succeeded(self) -> None:
         """Record that the connection has survived the last mode request."""

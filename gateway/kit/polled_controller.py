@@ -34,6 +34,7 @@ from gateway.kit.writes.write_outcome import OnSending, write_outcome
 
 COMMANDS_AT_ONCE: Final = 16
 KEEP_ALIVE_S: Final = 5.0  # the mode is checked this often, however slow the scans are
+_MODE_SHARE: Final = 5  # on a slow line, the mode takes at most a fifth of the time
 
 
 class ControllerTarget(Protocol):
@@ -112,6 +113,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
         self._named_scans: Final[dict[Layout, tuple[tuple[int, ...], ScanT]]] = {}  # the last of each layout
         self._read_since_scan: Final[dict[Layout, dict[int, tuple[ScanT, int]]]] = {}  # by named reads
         self._mode_lock: Final = asyncio.Lock()
+        self._mode_due_ns = 0
         self._is_responding = False  # whether a read has succeeded on this connection
         self._error = ""  # why a request lost the connection, until a read succeeds
         devices = {spec.name: DeviceHealth(spec.name, demote=spec.model.demote) for spec in plan.devices}
@@ -140,7 +142,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
 
     @abc.abstractmethod
     async def halted_reason(self, client: ClientT) -> str:
-        """Return why the program is not running, or "". It precedes every read, so cache it briefly."""
+        """Return why the program is not running, or "". It precedes scans, so cache it briefly."""
 
     @abc.abstractmethod
     async def write(self, client: ClientT, target: TargetT, value: Value, sending: OnSending) -> None:
@@ -240,6 +242,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
 
     async def _keep_alive(self, client: ClientT) -> None:
         self._client, self._is_responding = client, not self._plan.variables
+        self._mode_due_ns = 0
         self.on_connected()
         self._polling.link_up()
         self._polling.read_now()  # also after failed attempts, before the link was ever up
@@ -267,9 +270,12 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
 
     async def _update_mode(self, client: ClientT) -> None:
         urgency = URGENCY.get()
-        URGENCY.set(Urgency.NAMED_READ)  # every read waits for it
+        URGENCY.set(Urgency.NAMED_READ)  # every scan waits for it
         async with self._mode_lock:
-            self._polling.set_mode("", await self.halted_reason(client))
+            if (started_ns := self.clock.monotonic_ns()) >= self._mode_due_ns:
+                self._polling.set_mode("", await self.halted_reason(client))
+                took_ns = self.clock.monotonic_ns() - started_ns if self._is_responding else 0
+                self._mode_due_ns = started_ns + min(_MODE_SHARE * took_ns, round(KEEP_ALIVE_S * 1e9))
         URGENCY.set(urgency)
 
     async def _read(self, layout: Layout, columns: tuple[int, ...] | None, take: OnReading) -> None:
@@ -288,7 +294,8 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
             take(reading)
 
         try:
-            await self._update_mode(client)
+            if columns is None or not self._is_responding:
+                await self._update_mode(client)
             if columns is None:
                 self._read_since_scan.pop(layout, None)
             await scan.read(client, on_response)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import math
 import struct
 from pathlib import Path
 from typing import Any, Final
@@ -19,7 +18,7 @@ RESPONSE_S: Final = 0.01  # a record needs two responses with different timestam
 RECORD: Final = "record/cycle"
 TOPIC: Final = "plant/cycle"
 _READ: Final = 3  # the function code; all other requests write the acknowledgement
-_DEVICE_FAILURE: Final = 4  # an exception code
+_NO_ADDRESS, _DEVICE_FAILURE = 2, 4  # exception codes
 _TAGS: Final = {
     "done": {"at": "hr:0", "type": "uint16"},
     "ack": {"at": "hr:1", "type": "uint16", "write": {}},
@@ -49,9 +48,10 @@ class _Press(peers.Peer):
         if self._acknowledged == self.done and asyncio.get_running_loop().time() >= self._next_cycle_s:
             self.done += 1
         self.items.add(str(len(self.items)))
-        force = math.nan if self.fault is Fault.POISON else 2 * self.done
-        registers = struct.pack(">HHfH", self.done, self._acknowledged, force, self.done)
+        registers = struct.pack(">HHfH", self.done, self._acknowledged, 2 * self.done, self.done)
         start, count = struct.unpack(">xHH", request)
+        if self.fault is Fault.POISON and start <= 2 < start + count:
+            return bytes([_READ | 0x80, _NO_ADDRESS])
         return bytes([_READ, 2 * count]) + registers[2 * start : 2 * (start + count)]
 
     def _write(self, request: bytes) -> bytes:
@@ -79,7 +79,7 @@ class _Cycles(peers.Subscriber):
 class RecordPlant(MatrixRig):
     """A plant with a press on a link of its own. Progress is measured in records that reach a broker.
 
-    For the record, `refuse` rejects the acknowledgement, and `poison` makes one of its tags NaN.
+    For the record, `refuse` rejects the acknowledgement, and `poison` makes one of its tags unreadable.
     """
 
     def __init__(self, folder: Path) -> None:

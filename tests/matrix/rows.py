@@ -181,7 +181,7 @@ _CYCLE: Final = ("record/cycle",)
 RECORDS: Final[Mapping[str, Row]] = {
     "record/cycle": row(
         refuse=Named(15),
-        poison=Named(15),
+        poison=Named(15, may_name=("link/presses",), also_names=("link/presses",)),
         crash=CRASHES,
         others=Skipped("its connection is that of link/presses"),
     ),

@@ -30,6 +30,8 @@ class _Connection(asyncio.Protocol):
         reader, writer = await self._plc.open_connection(HOST, 0)
         while True:
             writer.write(await self._requests.get())
+            if delay_s := getattr(self._plc, "round_trip_s", 0):
+                await asyncio.sleep(delay_s)
             transport.write(await reader.read(1000))
 
 

@@ -36,6 +36,7 @@ class Record(Model):
             "match": "Tags to read",
             "latest": "Tags to add without a read",
             "acknowledge": "Acknowledgement tag",
+            "failure": "Failure tag",
         },
         examples={
             "name": "cycle",
@@ -67,11 +68,24 @@ class Record(Model):
         description="A writable tag, as device/tag, that confirms that the record is on disk. With `rise` it "
         "is set, and cleared when the trigger falls. With `change` it receives the trigger's value.",
     )
+    failure: Text | None = Field(
+        None,
+        description="With `acknowledge`: a writable tag, as device/tag, that is set if the record has an "
+        "invalid value, or cannot be read or stored within `timeout`.",
+    )
     timeout_ns: Annotated[int, Duration("100ms", "10m")] = Field(
-        "5s", validate_default=True, alias="timeout", description="Maximum time for reading the tags."
+        "5s",
+        validate_default=True,
+        alias="timeout",
+        description="Maximum wait for the next response while the tags are read. If you set it for a record "
+        "without `acknowledge`, it limits the whole read.",
     )
 
     def problems(self) -> Iterable[Problem]:
+        if self.failure is not None and self.acknowledge is None:
+            yield Problem(("failure",), "failure without acknowledge", "both tags of the handshake")
+        elif self.failure is not None and self.failure in {self.trigger, self.acknowledge}:
+            yield Problem(("failure",), f"{self.failure}, which is part of the handshake", "a separate tag")
         if self.acknowledge == self.trigger:
             expected = (
                 "a separate tag: if the device set the trigger again between two scans, it would be lost"
@@ -98,7 +112,9 @@ class RecordSpec(msgspec.Struct, frozen=True, kw_only=True):
     on: TriggerKind
     fields: tuple[RecordField, ...]
     acknowledge: str  # "" without one
+    failure: str = ""
     timeout_ns: int
+    limits_whole_read: bool = False  # otherwise `timeout_ns` starts again with each response
 
     @property
     def is_on_rise(self) -> bool:

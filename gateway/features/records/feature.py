@@ -16,7 +16,9 @@ FEATURE: Final = Feature(
             read="reading:read_records",
             devices="reading:supply_devices",
             list_of="Sets of tags that are read and published together when a trigger fires.",
-            references=dict.fromkeys(("*.trigger", "*.latest", "*.acknowledge", "*.rename"), ("device/tag",)),
+            references=dict.fromkeys(
+                ("*.trigger", "*.latest", "*.acknowledge", "*.failure", "*.rename"), ("device/tag",)
+            ),
         )
     },
     compile="plan:PLANNER",

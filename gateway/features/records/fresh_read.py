@@ -18,6 +18,7 @@ from gateway.features.records.plan import Column
 
 # Not the device's current value: none at all, an old one, or one that an operator entered or froze.
 _NOT_CURRENT: Final = q.BAD | q.STALE | q.SUBSTITUTED | q.BLOCKED
+_OF_VALUE: Final = q.INVALID | q.OUT_OF_RANGE | q.OVERFLOW  # reasons that lie in the value itself
 _RESPONSES: Final = 2
 
 
@@ -31,6 +32,11 @@ class Sample(NamedTuple):
     def is_current(self) -> bool:
         """Whether the quality allows the value to count as the device's current one."""
         return not self.quality & _NOT_CURRENT
+
+    @property
+    def is_invalid(self) -> bool:
+        """Whether the device has an unusable value, such as NaN. Another read would find the same."""
+        return bool(self.quality & _OF_VALUE) and q.of_value(self.quality) & ~_OF_VALUE == q.BAD
 
     @property
     def is_disabled(self) -> bool:
@@ -82,6 +88,7 @@ class FreshRead:
         """
         self.samples: Final[dict[Column, Sample]] = {}
         self.tags: Final[dict[str, list[str]]] = {}  # by device
+        self.responses = 0  # those of polled tags that have advanced the read
         self._pending: Final[dict[Layout, dict[int, _Pending]]] = {}
         self._due: Final[set[str]] = set()  # devices that need a read request
         for columns, is_polled in ((polled, True), (reported, False)):
@@ -94,6 +101,13 @@ class FreshRead:
     def is_complete(self) -> bool:
         """Whether every tag has a sample."""
         return not self._pending
+
+    @property
+    def awaits_reports(self) -> bool:
+        """Whether a tag is missing that cannot be requested."""
+        return any(
+            not pending.is_polled for waiting in self._pending.values() for pending in waiting.values()
+        )
 
     @property
     def needs_request(self) -> bool:
@@ -128,6 +142,7 @@ class FreshRead:
                 continue
             if received_ns >= pending.since_ns:
                 pending.since_ns = received_ns + 1
+                self.responses += pending.is_polled
                 if not pending.count_response(batch):
                     has_first_response = True
                 else:

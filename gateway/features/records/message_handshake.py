@@ -33,9 +33,15 @@ def _is_retained(moment: Moment) -> bool:
     return moment.message is not None and moment.message.is_retained
 
 
-def _is_complete(plan: RecordPlan, record: WaitingRecord) -> bool:
+def _unusable(plan: RecordPlan, record: WaitingRecord) -> list[Sample]:
     pairs = zip(plan.fields, record.samples, strict=True)
-    return not any(field.reads and (sample or ABSENT).quality & (q.BAD | MANUAL) for field, sample in pairs)
+    samples = [sample or ABSENT for field, sample in pairs if field.reads]
+    return [sample for sample in samples if sample.quality & (q.BAD | MANUAL)]
+
+
+def _is_complete(plan: RecordPlan, record: WaitingRecord) -> bool:
+    """Return whether a record has all that the device can give. That includes invalid values."""
+    return all(sample.is_invalid for sample in _unusable(plan, record))
 
 
 class _Acknowledger(Recorder):
@@ -68,9 +74,9 @@ class _Acknowledger(Recorder):
                 self.last_record.confirm(self.level, record.samples)
             self._wake.set()
 
-    def on_repeated(self) -> None:
+    def on_repeated(self, *, is_incomplete: bool) -> None:
         """Note that the trigger's current level has a record on disk from before an interruption."""
-        self._stored = self._version
+        self._stored, self._is_incomplete = self._version, is_incomplete
 
     def _on_batch(self, batch: Batch) -> None:
         if batch.cause is not BatchCause.HISTORY:  # the queue records a late trigger
@@ -135,11 +141,13 @@ class _Acknowledger(Recorder):
             self._withhold(failure)
         elif self._is_complete:
             self._due, self._stored, self._writable = None, self._version, self._version
+            self._is_incomplete = bool(_unusable(self.plan, self.standing))
             self.progress.obstacle = ""
         else:
             self._is_between_steps.clear()
             if None not in self.standing.samples:
                 self._ports.hub.commit_soon()
+            await self._tell_if_overdue()
             await wait_at_most(STORAGE_CHECK_S, self._wake)
 
 
@@ -246,7 +254,7 @@ class MessageHandshake(MessageRecorder):
         elif self._is_newest and (before is not None or self.level):
             self._acknowledger.is_open = self._is_saved_open = True
         if not self._is_newest and self._repeats_record(trigger, message, samples):
-            self._acknowledger.on_repeated()
+            self._acknowledger.on_repeated(is_incomplete=None in (self._state.recorded or {}).values())
         if not self._is_newest:  # a late message that shows the acknowledgement has had its record
             return fires and not self._is_acknowledged(message, trigger)
         self._acknowledger.expect(None)
@@ -327,7 +335,7 @@ class MessageHandshake(MessageRecorder):
 
     async def _use(self, result: ReadResult, records: list[WaitingRecord]) -> None:
         standing = self._acknowledger.standing
-        if not result.failure or standing not in records:
+        if result.is_final or standing not in records:
             self._retried = None
             await super()._use(result, records)
             return

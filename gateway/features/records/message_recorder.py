@@ -356,6 +356,7 @@ class MessageRecorder:
             timeout_ns=self.plan.spec.timeout_ns,
             wake=self._wake,
             is_wanted=lambda: True,
+            limits_whole_read=self.plan.spec.limits_whole_read,
         )
         assert result is not None
         self.progress.counts.failed_reads_total += bool(result.failure)

@@ -53,6 +53,7 @@ class RecordPlan(msgspec.Struct, frozen=True, kw_only=True):
     trigger: Source
     trigger_key: tuple[str, str, str]  # the identity, station and address of the trigger
     acknowledge: Source | None
+    failure: Column | None
     handshake: str  # identifies `acknowledge` by its address, so that it survives a rename
     within_ns: int  # the time in which the device shows a write to `acknowledge`; 0 without that tag
     fields: tuple[Source, ...]  # in the order of `layout`
@@ -96,6 +97,7 @@ def plan_records(compiled: CompiledSite) -> tuple[RecordPlan, ...] | None:
             trigger=trigger,
             trigger_key=_trigger_key(points, spec.trigger),
             acknowledge=acknowledge,
+            failure=sources.find(spec.failure).column if spec.failure else None,
             handshake=_handshake(points, spec.acknowledge) if spec.acknowledge else "",
             within_ns=_within_ns(compiled.site, spec.acknowledge) if spec.acknowledge else 0,
             fields=fields,
@@ -162,6 +164,8 @@ def _columns(site: Site) -> Mapping[str, Mapping[str, str]]:
         roles.setdefault(spec.trigger, []).append(f"triggers {spec.name} when it {spec.verb}")
         if spec.acknowledge:
             roles.setdefault(spec.acknowledge, []).append(f"acknowledges {spec.name}")
+        if spec.failure:
+            roles.setdefault(spec.failure, []).append(f"reports a failure of {spec.name}")
         for field in spec.fields:
             roles.setdefault(field.source, []).append(f"→ {spec.name}/{field.name} {spec.condition}")
     return {"record": {name: "; ".join(texts) for name, texts in roles.items()}} if roles else {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from gateway.aio.tasks.waiting import wait_at_most
@@ -37,6 +37,7 @@ class ReadResult(NamedTuple):
 
     samples: tuple[Sample, ...]
     failure: str  # "" if every tag that was read has a current value
+    is_final: bool = True  # another read would not help: each tag has a current or an invalid value
 
 
 def watch(snapshot: Snapshot, callback: Callable[[Batch], None]) -> Callable[[], None]:
@@ -92,11 +93,16 @@ class Reader:
         wake: asyncio.Event,
         is_wanted: Callable[[], bool],
         lasting: Collection[Layout] = (),
+        limits_whole_read: bool = False,
+        on_overdue: Callable[[str], Awaitable[None]] | None = None,
     ) -> ReadResult | None:
         """Return values from after `since`, or None as soon as `is_wanted()` is false.
 
         The caller sets `wake` when the result of `is_wanted` may have changed. The devices of `lasting`
         report each change, so their last values are current.
+
+        The timeout starts again with each response, unless it `limits_whole_read`. If only polled tags are
+        missing then, `on_overdue(reason)` is awaited and the read goes on, until the link reports its loss.
         """
         columns = list(dict.fromkeys(column for source in sources for column in source.reads))
         read = self._begin(columns, since, lasting)
@@ -109,7 +115,11 @@ class Reader:
         layouts = dict.fromkeys(column.layout for column in columns)
         watches = [watch(self._hub.image.snapshot(layout), accept) for layout in layouts]
         try:
-            await self._wait(read, timeout_ns, wake, is_wanted)
+            while True:
+                await self._wait(read, timeout_ns, wake, is_wanted, is_extended=not limits_whole_read)
+                if on_overdue is None or read.is_complete or read.awaits_reports or not is_wanted():
+                    break
+                await on_overdue(self._result(read, sources, columns, timeout_ns).failure)
         finally:
             for unwatch in watches:
                 unwatch()
@@ -142,12 +152,19 @@ class Reader:
         return read
 
     async def _wait(
-        self, read: FreshRead, timeout_ns: int, wake: asyncio.Event, is_wanted: Callable[[], bool]
+        self,
+        read: FreshRead,
+        timeout_ns: int,
+        wake: asyncio.Event,
+        is_wanted: Callable[[], bool],
+        *,
+        is_extended: bool,
     ) -> None:
         now_ns = self._clock.monotonic_ns()
         end_ns, again_ns = now_ns + timeout_ns, now_ns + REQUEST_AGAIN_NS
         while not read.is_complete and is_wanted() and now_ns < end_ns:
             wake.clear()
+            responses = read.responses
             if now_ns >= again_ns:
                 again_ns = now_ns + REQUEST_AGAIN_NS
                 read.repeat_requests()
@@ -155,6 +172,8 @@ class Reader:
                 self._request(device, read.tags[device])
             await wait_at_most((min(end_ns, again_ns) - now_ns) / NS_PER_S, wake)
             now_ns = self._clock.monotonic_ns()
+            if is_extended and read.responses != responses:
+                end_ns = now_ns + timeout_ns
 
     def _request(self, device: str, tags: Sequence[str]) -> None:
         driver = self._devices.driver_of(device)
@@ -183,7 +202,11 @@ class Reader:
             samples.append(Sample(sample.value, q.of_value(sample.quality)))
         texts = [f"{name} {failure}" for name, failure in failures.items()]
         more = [f"and {len(texts) - _NAMED_MAX} more"] if len(texts) > _NAMED_MAX else []
-        return ReadResult(tuple(samples), ", ".join([*texts[:_NAMED_MAX], *more]))
+        is_final = not missing and all(
+            sample.is_current or sample.is_invalid or not source.reads
+            for source, sample in zip(sources, samples, strict=True)
+        )
+        return ReadResult(tuple(samples), ", ".join([*texts[:_NAMED_MAX], *more]), is_final)
 
     def _sample(self, read: FreshRead, source: Source) -> Sample:
         """Return a device tag's new value, or what the hub has calculated from such values."""

@@ -66,7 +66,9 @@ def read_records(reading: SectionReader) -> RecordsSpec | None:
     if not reading.faults:  # otherwise a rule may be missing because it has errors
         for index, spec in specs.items():
             _check_rules(reading, index, spec, rules[spec.name])
-    reading.result.handshakes += [spec.acknowledge for spec in specs.values() if spec.acknowledge]
+    reading.result.handshakes += [
+        tag for spec in specs.values() for tag in (spec.acknowledge, spec.failure) if tag
+    ]
     return RecordsSpec(tuple(specs.values())) if specs else None
 
 
@@ -91,6 +93,13 @@ class _Entry:
             elif other.acknowledge == acknowledge:
                 found = f"{acknowledge}, which also acknowledges the record {other.name}"
                 self._error(("acknowledge",), found, "a separate tag for each record")
+            elif shared := {acknowledge, self._model.failure} & {other.acknowledge, other.failure}:
+                found = f"{min(map(str, shared))}, which the record {other.name} also writes"
+                self._error(
+                    ("failure",) if self._model.failure in shared else ("acknowledge",),
+                    found,
+                    "a separate tag for each record",
+                )
 
     def resolve(self) -> RecordSpec | None:
         """Return the record, or None if it has errors or uses a tag that is not available."""
@@ -101,6 +110,8 @@ class _Entry:
             self._check_sender(self._site.devices[model.trigger.partition("/")[0]], trigger)
         if model.acknowledge is not None and (tag := self._find("acknowledge", model.acknowledge)):
             self._check_acknowledgement(tag, trigger)
+        if model.failure is not None and (tag := self._find("failure", model.failure)):
+            self._check_failure(tag)
         fields = self._fields()
         if not self._is_valid:
             return None
@@ -110,7 +121,9 @@ class _Entry:
             on=model.on,
             fields=fields,
             acknowledge=model.acknowledge or "",
+            failure=model.failure or "",
             timeout_ns=model.timeout_ns,
+            limits_whole_read=model.acknowledge is None and "timeout_ns" in model.model_fields_set,
         )
 
     def _find(self, key: str, name: str) -> TagSpec | None:
@@ -156,6 +169,13 @@ class _Entry:
         elif self._model.on == "change" and trigger is not None and kind is not trigger.point.type:
             expected = f"{trigger.point.type.value}, because it receives the value of {trigger.point.name}"
             self._error(path, f"{name}, which is {kind.value}", expected)
+
+    def _check_failure(self, tag: TagSpec) -> None:
+        name, kind = tag.point.name, tag.point.type
+        if tag.model.write is None:
+            self._error(("failure",), f"{name}, which is read-only", "a tag with write:")
+        elif kind not in _LEVELS:
+            self._error(("failure",), f"{name}, which is {kind.value}", "a boolean or a number")
 
     def _fields(self) -> tuple[RecordField, ...]:
         model = self._model

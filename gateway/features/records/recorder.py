@@ -26,6 +26,7 @@ from gateway.core.contracts.resume import ServicePositions
 from gateway.core.point import Point, Priority, Value, ValueType
 from gateway.features.records.acknowledgement_guard import AcknowledgementGuard
 from gateway.features.records.acknowledgement_writes import AcknowledgementWrites
+from gateway.features.records.failure_tag import FailureTag
 from gateway.features.records.fresh_read import Sample, rows_of
 from gateway.features.records.last_record import LastRecord
 from gateway.features.records.plan import RecordPlan, Source
@@ -93,6 +94,10 @@ class Recorder:
         self.last_record: Final = LastRecord(ports.positions, plan.handshake)
         self._failures = 0  # successive failures
         self._guard: Final = AcknowledgementGuard(is_on_rise=plan.spec.is_on_rise)
+        self._failure_tag: Final = FailureTag(plan.failure, ports.reader, self._send)
+        self._changed_ns = 0  # when the trigger reached its level
+        self._is_incomplete = False  # the last record has an invalid value
+        self._was_standby = False  # since the last interruption began, so the partner has served the trigger
         self._wake: Final = asyncio.Event()
         self._is_between_steps: Final = asyncio.Event()  # cleared from storing until the acknowledgement
         self._is_between_steps.set()
@@ -139,8 +144,15 @@ class Recorder:
         for _, sample in rows_of(batch, (self.plan.trigger.column.number,)):
             if batch.cause is not BatchCause.HISTORY:
                 self._observe(sample, self._moment_of(batch))
-            elif sample.is_current and (sample.value or not spec.is_on_rise):
+            elif sample.is_current and (sample.value or not spec.is_on_rise) and not self._is_partners():
                 self.progress.miss(f"the device reported an earlier change of {spec.trigger} too late")
+
+    def _is_standby(self) -> bool:
+        return self._has_handshake and not self._ports.may_write()
+
+    def _is_partners(self) -> bool:
+        """Return whether a trigger from the last interruption was the partner's to serve."""
+        return self._was_standby or self._is_standby()
 
     def _moment_of(self, batch: Batch) -> Moment:
         is_scan = batch.kind is BatchKind.SCAN and batch.read_ns is None and batch.part is None
@@ -166,6 +178,9 @@ class Recorder:
         if was_observed and level == before:
             return
         self.last_record.follow(level)
+        if level != before:
+            self._changed_ns = self._ports.clock.monotonic_ns()
+            self._failure_tag.begin_cycle()
         self.level, self._is_observed, self.progress.interruption = level, True, ""
         self._advance()
         self._guard.expect_earlier_writes(level)
@@ -180,7 +195,7 @@ class Recorder:
         if self._due is not None and (self._has_handshake or not is_fall):
             self._due = None
             reason = f"the trigger {'fell' if is_fall else 'fired again'} before the tags were read"
-            if not self._address.hold_miss(reason):
+            if not (self._is_standby() or self._address.hold_miss(reason)):
                 self.progress.miss(reason)
         if is_fall:
             self._writable = self._version if was_observed and not self._guarded() else -1
@@ -192,7 +207,7 @@ class Recorder:
         if reason:
             self.progress.interrupt(reason)
         if self._is_observed:
-            self._is_observed = False
+            self._is_observed, self._was_standby = False, self._is_standby()
             self._advance()
 
     def _advance(self) -> None:
@@ -299,10 +314,12 @@ class Recorder:
         """Serve triggers until cancelled."""
         while True:
             self._wake.clear()
-            if self._has_handshake and not self._ports.may_write():
+            if self._is_standby():
                 # The partner serves the trigger. After a takeover, the acknowledgement shows whether it did.
                 self.progress.resume()
                 self._guard.restart()
+                self._failure_tag.forget()
+                self._was_standby = True
                 self.last_record.assume(self.level if self._is_observed else None)
                 await self._suspend()
             elif self.progress.is_paused:
@@ -318,6 +335,8 @@ class Recorder:
         """Wait for a change, or compare the tags once the device has had the time to show a write."""
         self.progress.counts.step = "idle"
         self._is_between_steps.set()
+        if self._writes.is_withheld:
+            await self._failure_tag.show(has_failed=True)
         tag, reader, shown_by_ns = self.plan.acknowledge, self._ports.reader, self._writes.shown_by_ns
         if tag is None or shown_by_ns is None:
             await self._wake.wait()
@@ -350,9 +369,12 @@ class Recorder:
         if self._is_reset() or (writes.may_have_arrived and self._is_acknowledged()):
             self._due, self._settled, progress.obstacle = None, version, ""
             return
+        samples, handshake = result.samples[: len(plan.fields)], result.samples[len(plan.fields) :]
+        self._is_incomplete = bool(result.failure)
         if result.failure:
             progress.counts.failed_reads_total += 1
-            if self._has_handshake:
+            if self._has_handshake and not (result.is_final and all(tag.is_current for tag in handshake)):
+                await self._tell_if_overdue()
                 await self._fail("cannot read a record", result.failure, version)
                 if self._due is moment:
                     self._due = self._now()
@@ -360,7 +382,7 @@ class Recorder:
             progress.counts.incomplete_total += 1
             progress.lose("a record is incomplete", result.failure)
         self._due, progress.obstacle = None, ""
-        if await self._store(result.samples[: len(plan.fields)]):
+        if await self._store(samples):
             self._stored = self._writable = version
 
     async def _store(self, samples: Sequence[Sample]) -> bool:
@@ -377,6 +399,7 @@ class Recorder:
         try:
             while hub.is_blocked():
                 progress.fail("cannot store a record", "the journal is full")
+                await self._tell_if_overdue()
                 await asyncio.sleep(STORAGE_CHECK_S)
         except asyncio.CancelledError:
             progress.miss("the record was stopped before it could be stored")
@@ -394,6 +417,7 @@ class Recorder:
             await wait_at_most(STORAGE_CHECK_S, committed)
             if not committed.is_set() and hub.is_blocked():
                 progress.fail("cannot store a record", "the journal is full")
+                await self._tell_if_overdue()
         if failure:  # the record was delivered live at most; repeating it would not store it
             self._withhold(failure)
             return False
@@ -401,6 +425,13 @@ class Recorder:
         writes.is_counted &= not is_new
         progress.obstacle = ""
         return True
+
+    async def _tell_if_overdue(self) -> None:
+        """Set the failure tag if the trigger has waited for its record for `timeout`."""
+        has_fallen = self.plan.spec.is_on_rise and not self.level
+        is_waiting = not (has_fallen or self.progress.is_paused or self._is_standby())
+        if is_waiting and self._ports.clock.monotonic_ns() - self._changed_ns >= self.plan.spec.timeout_ns:
+            await self._failure_tag.show(has_failed=True)  # the record reports the cause, not this write
 
     def _withhold(self, failure: str) -> None:
         """Leave the trigger unacknowledged, because the journal has failed."""
@@ -422,7 +453,8 @@ class Recorder:
                 await self._fail("cannot read the handshake of a record", result.failure, version)
                 return
             if self._matches(result.samples[0]):
-                self._settled, progress.obstacle = version, ""
+                if not is_reset or await self._prepare_failure_tag(has_failed=False):
+                    self._settled, progress.obstacle = version, ""
                 return
             if writes.is_exhausted:
                 self._report_overwritten(tag, result.samples[0].value)
@@ -432,7 +464,17 @@ class Recorder:
             if not is_reset and self._stored != version:
                 self._due = self._now()
                 return
-        await self._write_acknowledgement(tag.column.point, is_reset=is_reset)
+        if await self._prepare_failure_tag(has_failed=self._is_incomplete and not is_reset):
+            await self._write_acknowledgement(tag.column.point, is_reset=is_reset)
+
+    async def _prepare_failure_tag(self, *, has_failed: bool) -> bool:
+        """Make the failure tag right before the device may continue. Return whether the step can go on."""
+        version = self._version
+        if (reason := await self._failure_tag.show(has_failed=has_failed)) is not None:
+            self._writable = -1
+            self.progress.counts.failed_acknowledgements_total += 1
+            await self._fail("cannot acknowledge a record", reason, version)
+        return reason is None and version == self._version
 
     def _report_overwritten(self, tag: Source, value: Value) -> None:
         self._settled, self._writes.is_reported = self._version, True
@@ -469,6 +511,10 @@ class Recorder:
             await self._fail("cannot acknowledge a record", reason, version)
 
     async def _write(self, point: Point, value: Value) -> CommandResult:
+        """Write the acknowledgement."""
+        return await self._send(point, value)
+
+    async def _send(self, point: Point, value: Value) -> CommandResult:
         return await self._ports.write(point.device, point.tag, value, f"record:{self.plan.spec.name}")
 
     def _confirmation(self) -> list[Source]:
@@ -482,11 +528,19 @@ class Recorder:
     ) -> ReadResult | None:
         self.progress.counts.step = "reading"
         self._is_between_steps.set()
-        timeout_ns = self.plan.spec.timeout_ns
+
+        async def report(reason: str) -> None:
+            self.progress.counts.failed_reads_total += 1
+            self.progress.fail("cannot read a record", reason)
+            if self._due is not None:
+                await self._tell_if_overdue()
+
         return await self._ports.reader.read(
             sources,
             since,
-            timeout_ns=timeout_ns,
+            timeout_ns=self.plan.spec.timeout_ns,
+            limits_whole_read=self.plan.spec.limits_whole_read,
+            on_overdue=report if self._has_handshake else None,
             wake=self._wake,
             is_wanted=is_wanted,
             lasting=self.plan.lasting,

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import inspect
 import json
 from contextlib import asynccontextmanager
-from functools import cache
 
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.config.load import check
@@ -27,12 +28,14 @@ from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 from tests.config.loading import written
 from tests.support.dead_port import dead_port
-from tests.support.virtual_time import now_ns
+from tests.support.virtual_time import now_ns, run
 
+ACK = {"acknowledge": "press/ack"}
+ECHO = {"trigger": "press/count", "on": "change", "acknowledge": "press/echo"}
 RESPONSE_S = 0.05
 COMMIT_S = 0.02
 PERIODS_S = {"fast": 0.2, "slow": 3600.0}
-unused_port = cache(dead_port)
+unused_port = functools.cache(dead_port)
 
 
 def site(port=None, broker=None, **record):
@@ -45,6 +48,7 @@ def site(port=None, broker=None, **record):
         "echo": {"at": "hr:1", "type": "uint16", "scan": "slow", "write": {}},
         "serial": {"at": "hr:2", "type": "uint16", "scan": "slow", "priority": "alarm"},
         "force": {"at": "hr:3", "type": "uint16", "scan": "slow", "unit": "kN", "deadband": 50},
+        "failed": {"at": "co:2", "scan": "slow", "write": {}},
         "double": {"expr": "force * 2"},
     }
     return {
@@ -137,6 +141,7 @@ class Plc:
 
     def __init__(self, hub, layouts, journal):
         self.memory = {"done": False, "ack": False, "count": 0, "echo": 0, "serial": 0, "force": 0}
+        self.memory["failed"] = False
         self.quality = {}  # by tag
         self.is_online, self.is_polled, self.rejects = True, True, False
         self.loses_writes = False
@@ -281,3 +286,23 @@ async def running(folder, *, memory=None, **record):
         await asyncio.sleep(1)
         yield rig
         assert not supervisor.crashes
+
+
+def with_rig(**settings):
+    """Run a test in virtual time, with a running rig as its first argument."""
+
+    def decorate(test):
+        @functools.wraps(test)
+        def wrapper(tmp_path, **arguments):
+            async def main():
+                async with running(tmp_path, **settings) as rig:
+                    rig.folder = tmp_path
+                    await test(rig, **arguments)
+
+            run(main())
+
+        first, *rest = inspect.signature(test).parameters.values()
+        wrapper.__signature__ = inspect.Signature([first.replace(name="tmp_path"), *rest])
+        return wrapper
+
+    return decorate

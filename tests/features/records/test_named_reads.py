@@ -38,7 +38,7 @@ def test_a_record_does_not_wait_for_a_long_scan():
             wake=asyncio.Event(),
             is_wanted=lambda: True,
         )
-        assert result == (((42, 0),), "")
+        assert result == (((42, 0),), "", True)
 
     plc = Plc(count=1000)
     plc.delay_s = 0.2

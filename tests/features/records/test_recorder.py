@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
-import inspect
 from types import SimpleNamespace
 
 import pytest
@@ -16,34 +14,11 @@ from gateway.core.point import Layout, Point, ValueType
 from gateway.features.records.fresh_read import FreshRead
 from gateway.features.records.plan import Column, plan_records
 from gateway.pipeline.plan.compiled import fingerprint
-from tests.features.records.record_rig import compiled_site, running, site
+from tests.features.records.record_rig import ACK, ECHO, compiled_site, running, site, with_rig
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.slow
-
-ACK = {"acknowledge": "press/ack"}
-ECHO = {"trigger": "press/count", "on": "change", "acknowledge": "press/echo"}
-
-
-def with_rig(**settings):
-    """Run a test in virtual time, with a running rig as its first argument."""
-
-    def decorate(test):
-        @functools.wraps(test)
-        def wrapper(tmp_path, **arguments):
-            async def main():
-                async with running(tmp_path, **settings) as rig:
-                    rig.folder = tmp_path
-                    await test(rig, **arguments)
-
-            run(main())
-
-        first, *rest = inspect.signature(test).parameters.values()
-        wrapper.__signature__ = inspect.Signature([first.replace(name="tmp_path"), *rest])
-        return wrapper
-
-    return decorate
 
 
 @with_rig()
@@ -98,7 +73,7 @@ async def test_a_counter_is_echoed_and_a_restart_of_the_device_makes_no_record(r
 
 
 @pytest.mark.parametrize(
-    "quality", [q.BAD | q.INVALID, q.UNCERTAIN | q.STALE, q.UNCERTAIN | q.SUBSTITUTED], ids=q.describe
+    "quality", [q.BAD | q.DEVICE_FAILURE, q.UNCERTAIN | q.STALE, q.UNCERTAIN | q.SUBSTITUTED], ids=q.describe
 )
 @with_rig(**ACK)
 async def test_a_failed_read_is_retried_and_not_acknowledged(rig, quality):

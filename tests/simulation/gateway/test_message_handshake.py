@@ -85,7 +85,7 @@ def test_a_failed_read_is_retried_only_while_the_trigger_stands(tmp_path):
     run(story())
 
 
-def test_a_rise_is_acknowledged_only_for_a_complete_record(tmp_path):
+def test_a_rise_is_acknowledged_once_its_record_is_stored_even_with_an_invalid_value(tmp_path):
     async def story():
         async with running(tmp_path, kind=Handshake, acknowledge="tool/ack", on="rise") as line:
             await line.send(*parts(0))
@@ -96,7 +96,7 @@ def test_a_rise_is_acknowledged_only_for_a_complete_record(tmp_path):
             await asyncio.sleep(5)
             await line.send(*parts(0, ack=1))
             await line.send({"serial": 2, "force": "broken", "ack": 0}, wait_s=8)
-            assert line.written() == [1, 0]
+            assert (line.written(), line.values()[-1]) == ([1, 0, 1], (2, None))
 
     run(story())
 
