@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
 from drivers.dicom.attribute_paths import parse_attribute_path
-from drivers.dicom.index import INDEXED
+from drivers.dicom.matching import INDEXED
 from drivers.dicom.nodes import Node, compile_nodes, to_iso, value_of
 from drivers.dicom.values import encode_element, populated_values
 from drivers.dicom.wire.attributes import Attribute

@@ -2,39 +2,23 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from drivers.dicom.index_queries import IndexQueries
+from drivers.dicom.matching import INDEXED, SERIES_DETAILS
 from drivers.dicom.wire.names import is_name_match
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.contracts.document_transport import ArchivedDocument
 from gateway.disk.database import open_database, transaction
 
 VERSION: Final = 2  # earlier versions have the same tables, but wrong entries: see `index_updater.py`
-LEVELS: Final = {
-    "PATIENT": ("PatientID", "IssuerOfPatientID"),
-    "STUDY": ("StudyInstanceUID",),
-    "SERIES": ("SeriesInstanceUID",),
-    "IMAGE": ("SOPInstanceUID",),
+# Earlier releases insert into `objects` by position. With a table for the rest, they can still use the file.
+_COLUMNS: Final = {
+    "objects": tuple(name for name in INDEXED if name not in SERIES_DETAILS),
+    "details": SERIES_DETAILS,
 }
-"""The attributes that identify an entity at each query level (PS3.4, C.6)."""
-INDEXED: Final = (
-    "PatientID", "IssuerOfPatientID", "PatientName", "PatientBirthDate", "PatientSex",
-    "StudyInstanceUID", "StudyID", "StudyDate", "StudyTime", "AccessionNumber", "StudyDescription",
-    "ReferringPhysicianName",
-    "SeriesInstanceUID", "SeriesNumber", "SeriesDescription", "Modality", "BodyPartExamined",
-    "SOPInstanceUID", "SOPClassUID", "InstanceNumber", "TransferSyntaxUID",
-)  # fmt: skip
-"""The attributes that are indexed for each object."""
-MODALITIES: Final = "ModalitiesInStudy"
-KEYS: Final = (*INDEXED, MODALITIES)
-"""The attributes that a query can match."""
-MIXED_STUDY: Final = "the objects of a study have different patient IDs"  # fits into an ErrorComment
-NAMES: Final = ("PatientName", "ReferringPhysicianName")  # matched case-insensitively
-_RANGE: Final = re.compile(r"(\d{0,14}(?:\.\d+)?)-(\d{0,14}(?:\.\d+)?)")
-_PERIODS: Final = ("PatientBirthDate", "StudyDate", "StudyTime")
 
 
 class ObjectIndex:
@@ -44,16 +28,14 @@ class ObjectIndex:
         # Changes lost in a power cut are restored from the documents.
         self._database: Final = open_database(path, "".join(_tables()), survives_power_cuts=False)
         self._database.create_function("is_name_match", 2, is_name_match, deterministic=True)
+        self.queries: Final = IndexQueries(self._database)
 
     def close(self) -> None:
         """Close the database."""
         self._database.close()
 
     def upgrade(self) -> None:
-        """Schedule reindexing of all documents if an older release wrote the index.
-
-        Queries keep working meanwhile.
-        """
+        """Schedule reindexing of all documents if an older release wrote the index."""
         if self._database.execute("PRAGMA user_version").fetchone()[0] < VERSION:
             with transaction(self._database) as database:
                 database.execute("DELETE FROM read")
@@ -64,22 +46,36 @@ class ObjectIndex:
         row = self._database.execute("SELECT epoch, number FROM read").fetchone()
         return "" if row is None else _document_id(*row)
 
-    def add(self, documents: Sequence[ArchivedDocument]) -> int:
-        """Index documents and return their number. A newer copy of an object replaces the older one."""
+    def add(self, documents: Sequence[ArchivedDocument], *, has_details: bool = True) -> int:
+        """Index documents and return their number. A newer copy of an object replaces the older one.
+
+        Without `has_details`, their fields may lack `SERIES_DETAILS` that the objects have.
+        """
         if not documents:
             return 0
-        marks = ", ".join("?" * (len(INDEXED) + 2))
-        rows = [
-            (*_position(document.id), *(document.fields.get(name, "") for name in INDEXED))
+        objects = [
+            document
             for document in documents
             if document.fields.get("SOPInstanceUID") and document.fields.get("SOPClassUID") != PROCEDURE_STEP
         ]
         with transaction(self._database) as database:
-            # marks
-            database.executemany(f"INSERT OR REPLACE INTO objects VALUES ({marks})", rows)  # noqa: S608
+            self._insert("objects", objects)
+            self._insert("details", objects if has_details else ())
             database.execute("DELETE FROM read")
             database.execute("INSERT INTO read VALUES (?, ?)", _position(documents[-1].id))
         return len(documents)
+
+    def series_without_details(self) -> list[str]:
+        """Return the ID of the newest document of each series whose `SERIES_DETAILS` are unknown."""
+        rows = self._database.execute(
+            "SELECT epoch, number, MAX(objects.rowid) FROM objects LEFT JOIN details USING (epoch, number) "
+            "GROUP BY StudyInstanceUID, SeriesInstanceUID HAVING COUNT(details.epoch) = 0"
+        )
+        return [_document_id(epoch, number) for epoch, number, _ in rows]
+
+    def add_details(self, document: ArchivedDocument) -> None:
+        """Store the `SERIES_DETAILS` of an indexed document."""
+        self._insert("details", [document])
 
     def skip(self, document: str) -> None:
         """Continue after a document that cannot be indexed, and remember it for `retry_skipped`."""
@@ -107,7 +103,7 @@ class ObjectIndex:
         with transaction(self._database) as database:
             condition = "(epoch, number) < (?, ?)" if document else "1"
             position = _position(document) if document else ()
-            for table in ("objects", "skipped"):
+            for table in ("objects", "details", "skipped"):
                 database.execute(f"DELETE FROM {table} WHERE {condition}", position)  # noqa: S608 - ours
 
     def remove(self, document: str) -> None:
@@ -115,60 +111,17 @@ class ObjectIndex:
         with transaction(self._database) as database:
             database.execute("DELETE FROM objects WHERE (epoch, number) = (?, ?)", _position(document))
 
-    def find(self, level: str, keys: Mapping[str, str], *, offset: int = 0) -> Iterator[Mapping[str, str]]:
-        """Yield one entry for each matching entity at a query level (PS3.4, C.2.2.2), from `offset` on."""
-        entity = ", ".join(f'"{name}"' for name in LEVELS[level])
-        condition, values = _conditions(keys)
-        columns = ", ".join(f'"{name}"' for name in INDEXED)
-        # names of ours
-        query = f"SELECT {columns} FROM objects WHERE {condition} GROUP BY {entity} ORDER BY rowid"  # noqa: S608
-        for row in self._database.execute(f"{query} LIMIT -1 OFFSET ?", [*values, offset]):
-            entry = dict(zip(INDEXED, map(str, row), strict=True))
-            yield {**entry, **self.totals(level, entry)}
-
-    def totals(self, level: str, entry: Mapping[str, str]) -> Mapping[str, str]:
-        """Return the counts and modalities of the patient, study or series that an entry belongs to."""
-        counts = 'COUNT(*), COUNT(DISTINCT "SeriesInstanceUID"), COUNT(DISTINCT "StudyInstanceUID")'
-        condition = " AND ".join(f'"{name}" = ?' for name in LEVELS[level])
-        # as above
-        query = f'SELECT {counts}, GROUP_CONCAT(DISTINCT "Modality") FROM objects WHERE {condition}'  # noqa: S608
-        row = self._database.execute(query, [entry[name] for name in LEVELS[level]]).fetchone()
-        return {
-            "objects": str(row[0]),
-            "series": str(row[1]),
-            "studies": str(row[2]),
-            "modalities": "\\".join(filter(None, str(row[3] or "").split(","))),
-        }
-
-    def mixes_patients(self, keys: Mapping[str, str]) -> bool:
-        """Return whether the matching objects of any one study have different patient IDs."""
-        condition, values = _conditions(keys)
-        mixed = """GROUP BY "StudyInstanceUID" HAVING COUNT(DISTINCT NULLIF("PatientID", '')) > 1"""
-        query = f"SELECT 1 FROM objects WHERE {condition} {mixed}"  # noqa: S608 - as above
-        return self._database.execute(query, values).fetchone() is not None
-
-    def locations(self, keys: Mapping[str, str]) -> list[tuple[str, ...]]:
-        """Return the document ID, transfer syntax, and study, series and instance UID of matching objects."""
-        condition, values = _conditions(keys)
-        columns = '"TransferSyntaxUID", "StudyInstanceUID", "SeriesInstanceUID", "SOPInstanceUID"'
-        # as above
-        query = f"SELECT epoch, number, {columns} FROM objects WHERE {condition} ORDER BY rowid"  # noqa: S608
-        return [(_document_id(*row[:2]), *row[2:]) for row in self._database.execute(query, values)]
-
-    def documents(self, keys: Mapping[str, str]) -> list[tuple[str, str]]:
-        """Return (document ID, SOP Instance UID) for all matching objects."""
-        condition, values = _conditions(keys)
-        # as above
-        query = f'SELECT epoch, number, "SOPInstanceUID" FROM objects WHERE {condition} ORDER BY rowid'  # noqa: S608
-        return [
-            (_document_id(epoch, number), str(instance))
-            for epoch, number, instance in self._database.execute(query, values)
-        ]
+    def _insert(self, table: str, documents: Iterable[ArchivedDocument]) -> None:
+        names = _COLUMNS[table]
+        rows = [(*_position(item.id), *(item.fields.get(name, "") for name in names)) for item in documents]
+        marks = ", ".join("?" * (len(names) + 2))
+        self._database.executemany(f"INSERT OR REPLACE INTO {table} VALUES ({marks})", rows)  # noqa: S608
 
 
 def _tables() -> Iterator[str]:
-    columns = ", ".join(f"\"{name}\" TEXT NOT NULL DEFAULT ''" for name in INDEXED)
-    yield f"CREATE TABLE IF NOT EXISTS objects (epoch INTEGER, number INTEGER, {columns});"
+    for table, key in (("objects", ""), ("details", ", PRIMARY KEY (epoch, number)")):
+        columns = ", ".join(f"\"{name}\" TEXT NOT NULL DEFAULT ''" for name in _COLUMNS[table])
+        yield f"CREATE TABLE IF NOT EXISTS {table} (epoch INTEGER, number INTEGER, {columns}{key});"
     yield "CREATE TABLE IF NOT EXISTS read (epoch INTEGER, number INTEGER);"  # indexing position
     yield "CREATE TABLE IF NOT EXISTS skipped (epoch INTEGER, number INTEGER, previous TEXT);"
     for name in ("SOPInstanceUID", "SeriesInstanceUID", "StudyInstanceUID", "PatientID"):
@@ -190,51 +143,3 @@ def _position(document: str) -> tuple[int, int]:
 
 def _document_id(epoch: int, number: int) -> str:
     return f"{epoch}/{number}"
-
-
-def _conditions(keys: Mapping[str, str]) -> tuple[str, list[str]]:
-    """Return the SQL condition and parameters for the non-empty keys.
-
-    Only known column names become SQL text. Values are always bound as parameters.
-    """
-    parts, values = ["1"], list[str]()
-    for name, text in keys.items():
-        if name not in KEYS or not text or set(text) == {"*"}:
-            continue
-        column = f'"{name}"'
-        if name == MODALITIES:  # select whole studies, so that their other series are still counted
-            several = [_glob(modality.strip()) for modality in text.split("\\")]
-            any_of = " OR ".join(['"Modality" GLOB ?'] * len(several))
-            # placeholders
-            parts.append(f'"StudyInstanceUID" IN (SELECT "StudyInstanceUID" FROM objects WHERE {any_of})')  # noqa: S608
-            values += several
-        elif name in _PERIODS and (period := _RANGE.fullmatch(text)):
-            parts.append(f"{column} <> ''")
-            for bound, sign in zip(period.groups(), (">=", "<="), strict=True):
-                if bound:
-                    parts.append(f"{column} {sign} ?")
-                    values.append(bound if sign == ">=" else f"{bound}~")  # 2359 covers that whole minute
-        elif name.endswith("UID"):
-            several = text.split("\\")
-            parts.append(f"{column} IN ({', '.join('?' * len(several))})")
-            values += several
-        elif name in NAMES:
-            parts.append(f"is_name_match(?, {column})")
-            values.append(text)
-        elif "*" in text or "?" in text:
-            parts.append(f"{column} GLOB ?")
-            values.append(_glob(text))
-        else:
-            parts.append(f"{column} = ?")
-            values.append(text)
-    return " AND ".join(parts), values
-
-
-def _glob(text: str) -> str:
-    """Convert a DICOM wildcard pattern to GLOB. `*` and `?` are the same, but brackets must be escaped."""
-    return text.replace("[", "[[]")
-
-
-def missing(keys: Mapping[str, str], level: str) -> Sequence[str]:
-    """Return the key that a C-MOVE or C-GET request lacks for its level, if any."""
-    return [] if any(keys.get(name) for name in LEVELS[level]) else LEVELS[level][:1]

@@ -2,7 +2,8 @@
 
 The journal keeps the attributes as they were read when an object arrived, so some objects are read again. The
 journal lacks unreadable attributes. Older releases also missed those after unusual private data, and decoded
-ISO 2022 code extensions incorrectly.
+ISO 2022 code extensions incorrectly. They did not record `SERIES_DETAILS`, so one object of each of their
+series is read for these.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
 
-from drivers.dicom.index import INDEXED, ObjectIndex, remove_index
+from drivers.dicom.index import ObjectIndex, remove_index
+from drivers.dicom.matching import INDEXED
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import UnreadableError, read_stream
 from drivers.dicom.wire.terms import PROCEDURE_STEP
@@ -36,6 +38,7 @@ RETRY_S: Final = 5.0
 CLEAN_S: Final = 60.0  # interval for removing deleted objects from the index
 BATCH_MAX: Final = 500  # objects added to the index per transaction
 _DISK_ERRORS: Final = (sqlite3.Error, StorageError, OSError)
+_KEEPS_ATTRIBUTES: Final = "cannot reread a DICOM object: the index keeps its stored attributes"
 
 READER: Final = "the query index"  # the reader's name in the audit log
 
@@ -123,11 +126,14 @@ class IndexUpdater:
     async def _fill(self, index: ObjectIndex, archive: DocumentArchive) -> None:
         await self._thread.run(index.retry_skipped)
         await self._thread.run(index.upgrade)
-        add_backlog = partial(self._add_next, index, archive, partial(redecode, archive))
+        add_backlog = partial(self._add_next, index, archive, partial(redecode, archive), has_details=False)
         while await self._thread.run(add_backlog):  # an older release may have stored these
             pass
-        add_new = partial(self._add_next, index, archive, partial(complete, archive))
-        clean_at_s = 0.0
+        await self._thread.run(lambda: index.remove_before(_oldest(archive)))
+        for document in await self._thread.run(index.series_without_details):
+            await self._thread.run(partial(self._add_details, index, archive, document))
+        add_new = partial(self._add_next, index, archive, partial(complete, archive), has_details=True)
+        clean_at_s = time.monotonic() + CLEAN_S
         while True:
             self._added.clear()
             pending, queries, began_s = self._pending, self._queries, time.monotonic()
@@ -154,21 +160,34 @@ class IndexUpdater:
         index: ObjectIndex,
         archive: DocumentArchive,
         prepare: Callable[[ArchivedDocument], ArchivedDocument],
+        *,
+        has_details: bool,
     ) -> int:
         """Index the next batch of objects and return their number. Blocks."""
         documents = list(islice(archive.read_archive(after=index.last()), BATCH_MAX))
         try:
             with isolated(*_DISK_ERRORS):
-                index.add([prepare(document) for document in documents])
+                index.add([prepare(document) for document in documents], has_details=has_details)
         except PoisonInputError:
             for document in documents:
                 try:
                     with isolated(*_DISK_ERRORS, PoisonInputError):
-                        index.add([prepare(document)])
+                        index.add([prepare(document)], has_details=has_details)
                 except PoisonInputError as error:
                     self._skip(index, document, str(error))
         self._indexed += len(documents)
         return len(documents)
+
+    def _add_details(self, index: ObjectIndex, archive: DocumentArchive, document: str) -> None:
+        """Read an indexed object again. After a failure, the next start retries it. Blocks."""
+        try:
+            with isolated(*_DISK_ERRORS, PoisonInputError):
+                reread = _reread(archive, ArchivedDocument(id=document, fields={}))
+                if reread.fields:
+                    index.add_details(reread)
+        except PoisonInputError as error:
+            _log.warning(_KEEPS_ATTRIBUTES, extra={"document": document, "reason": str(error)})
+        self._indexed += 1
 
     def _skip(self, index: ObjectIndex, document: ArchivedDocument, reason: str) -> None:
         index.skip(document.id)
@@ -206,9 +225,6 @@ def _reread(archive: DocumentArchive, document: ArchivedDocument) -> ArchivedDoc
     except UnreadableError as error:
         raise PoisonInputError(str(error)) from None
     except (StorageError, ValueError) as error:
-        _log.warning(
-            "cannot reread a DICOM object: the index keeps its stored attributes",
-            extra={"document": document.id, "reason": type(error).__name__},
-        )
+        _log.warning(_KEEPS_ATTRIBUTES, extra={"document": document.id, "reason": type(error).__name__})
         return document
     return ArchivedDocument(id=document.id, fields=fields)

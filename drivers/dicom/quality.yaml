@@ -11,6 +11,8 @@ as a server:
   no acknowledged object is lost on kill -9 of the gateway or its DICOM process: {status: done, proof: *peers}
   a full disk is reported to senders (A700), and queued objects are still delivered: {status: done, proof: *peers}
   C-FIND, C-MOVE and C-GET by patient, study, series and image, with a separate caller list: {status: done, proof: *peers}
+  a study whose objects disagree is found and retrieved whole: {status: done, how: "compared with a model and with Orthanc", proof: [tests/drivers/dicom/test_dicom_index_queries.py, tests/drivers/dicom/test_dicom_services.py]}
+  a failed retrieval has the status of its cause, and is logged and audited: {status: done, proof: [tests/drivers/dicom/test_dicom_requests.py]}
   worklist from HL7 v2 orders, in the character set that the modality requests: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}
   worklist entries follow merges and moves, with senders whose numbers collide: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_model.py]}
   worklist orders on hold: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_holds.py]}
@@ -42,7 +44,7 @@ as a caller:
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, kind: defect, why: "if a converted or de-identified copy does not fit on the disk, the queue waits until there is enough free space or the object is skipped"}
   decompression of RLE, JPEG, JPEG-LS and JPEG 2000 for archives that need it: {status: done, proof: [tests/drivers/dicom/test_dicom_decompression.py, tests/drivers/dicom/editing/test_dicom_edit_delivery.py]}
   decompression of other syntaxes: {status: todo, kind: not-planned, why: "video, JPEG XL and one-bit images are not decompressed"}
-  decompression for C-GET and C-MOVE: {status: todo, kind: not-planned, why: "objects that callers retrieve from the gateway are not decompressed"}
+  decompression for C-GET and C-MOVE: {status: done, proof: [tests/drivers/dicom/test_dicom_requests.py]}
   an archive that responds extremely slowly, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
   an archive that reads an object too slowly, or reports a retrieval as pending indefinitely: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
   a limit on the number of objects in one retrieval: {status: todo, kind: defect, why: "`timeout` applies to each object, but the gateway does not disconnect an archive that keeps sending objects for one C-GET"}

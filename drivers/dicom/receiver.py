@@ -18,6 +18,7 @@ from typing import Final
 
 import msgspec
 
+from drivers.dicom.archive_requests import ARCHIVE_MESSAGES, ArchiveRequests
 from drivers.dicom.associations import Associations
 from drivers.dicom.child.channel import Message
 from drivers.dicom.config import DicomSource
@@ -40,7 +41,7 @@ from gateway.aio.tls import TlsFileError, server_context
 from gateway.aio.transport.error_text import explain
 from gateway.config.document_models import SourceModel
 from gateway.config.keys.networks import Network
-from gateway.core.contracts.document_transport import DocumentArchive, DocumentIntake
+from gateway.core.contracts.document_transport import DocumentArchive, DocumentIntake, RandomAccessArchive
 from gateway.core.documents.document_envelope import NO_ENVELOPE
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.health.client_log import ClientLog
@@ -87,6 +88,7 @@ class DicomReceiver:
         self._peer_log: Final = PeerLog()
         self._thread: Final = DetachedWorker("documents-dicom")  # for the index and for retrieving objects
         self._index: Final = IndexUpdater(self._thread)
+        self._archive: Final = ArchiveRequests(self._index, self._thread)
 
     def set_state_dir(self, state: Path) -> None:
         """Set the directory that buffers incoming objects on disk rather than in memory."""
@@ -362,12 +364,9 @@ class DicomReceiver:
             for listener in REPORT_LISTENERS:
                 listener(message)
             return None
-        if message.get("tell") == "search":
-            if isinstance(intake, DocumentArchive):
-                intake.record_search(message["places"], by=message["by"])
-            return None
-        if message["ask"] == "fetch":
-            return await self._fetch(message, intake)
+        if (message.get("tell") or message["ask"]) in ARCHIVE_MESSAGES:
+            assert isinstance(intake, RandomAccessArchive)
+            return await self._archive.handle(message, intake, self._folder)
         if message["ask"] == "step" and not STEP_LISTENERS:
             return {"status": SUCCESS}
         return {
@@ -398,28 +397,6 @@ class DicomReceiver:
         self.last_error = ""
         self._index.wake()
         return SUCCESS
-
-    async def _fetch(self, message: Message, intake: DocumentIntake) -> Message:
-        """Write a stored object to a temporary file, which the DICOM process deletes."""
-        assert isinstance(intake, DocumentArchive)
-        document, by = message["document"], message["by"]
-        path = self._folder / f"{document.replace('/', '-')}-{next(self._numbers)}.out"
-
-        def write() -> None:
-            with path.open("wb") as file:
-                for chunk in intake.content(document, by=by):
-                    file.write(chunk)
-
-        try:
-            await self._thread.run(write)
-        except OSError:  # no disk space for a copy right now
-            path.unlink(missing_ok=True)
-            return {}
-        except StorageError:
-            path.unlink(missing_ok=True)
-            await self._index.remove(document)
-            return {}
-        return {"path": str(path)}
 
 
 def _texts(callers: Mapping[str, Iterable[Network]]) -> dict[str, list[str]]:

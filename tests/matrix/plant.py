@@ -68,10 +68,10 @@ def raising(
     """Inject a bug into a method: it raises if `is_affected` is true for its arguments."""
     method = getattr(owner, name)
 
-    def faulty(*args: Any) -> Any:
+    def faulty(*args: Any, **options: Any) -> Any:
         if is_affected(*args):
             raise OverflowError
-        return method(*args)
+        return method(*args, **options)
 
     return patch.object(owner, name, faulty)
 

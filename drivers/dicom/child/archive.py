@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping
+import sqlite3
+from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from pydicom.dataelem import DataElement
 from pydicom.dataset import Dataset
-from pydicom.filereader import read_file_meta_info
 from pynetdicom import AE, evt
 from pynetdicom.association import Association
-from pynetdicom.dimse_primitives import C_MOVE
-from pynetdicom.presentation import build_context
 
 from drivers.dicom.child.associating import NO_DELAY_HANDLER, tls_arguments
 from drivers.dicom.child.callers import caller_of
 from drivers.dicom.child.channel import Channel, Message
-from drivers.dicom.child.conversion import write_converted
-from drivers.dicom.child.negotiation import CONTEXTS_MAX, Context, choose_syntax, proposals
+from drivers.dicom.child.retrieval import MoveDestination, RefusalError, Retrieval, StoredObjects
 from drivers.dicom.child.waiting import WaitingAE
-from drivers.dicom.index import KEYS, LEVELS, MIXED_STUDY, ObjectIndex, missing
+from drivers.dicom.index import ObjectIndex
+from drivers.dicom.index_queries import MIXED_STUDY, PATIENT_COUNTS, IndexQueries, Selection
+from drivers.dicom.matching import ISSUER, KEYS, PATIENT_ID, UNIQUE_KEYS, is_universal
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import (
     CANCELLED,
     DOES_NOT_MATCH_CLASS,
     NOT_AUTHORISED,
+    OUT_OF_RESOURCES,
     PATIENT_ROOT_FIND,
     PATIENT_ROOT_GET,
     PATIENT_ROOT_MOVE,
@@ -35,22 +36,14 @@ from drivers.dicom.wire.terms import (
     STUDY_ROOT_FIND,
     STUDY_ROOT_GET,
     STUDY_ROOT_MOVE,
-    VERIFICATION,
 )
+from gateway.core.errors import StorageError
 
 FIND: Final = (PATIENT_ROOT_FIND, STUDY_ROOT_FIND)
 MOVE: Final = (PATIENT_ROOT_MOVE, STUDY_ROOT_MOVE)
 GET: Final = (PATIENT_ROOT_GET, STUDY_ROOT_GET)
-_UNABLE_TO_PROCESS: Final = 0xC000  # PS3.4, tables C.4-2 and C.4-3
-COUNTS: Final = {
-    "NumberOfPatientRelatedStudies": ("PATIENT", "studies"),
-    "NumberOfPatientRelatedSeries": ("PATIENT", "series"),
-    "NumberOfPatientRelatedInstances": ("PATIENT", "objects"),
-    "NumberOfStudyRelatedSeries": ("STUDY", "series"),
-    "NumberOfStudyRelatedInstances": ("STUDY", "objects"),
-    "NumberOfSeriesRelatedInstances": ("SERIES", "objects"),
-    "ModalitiesInStudy": ("STUDY", "modalities"),
-}
+# PS3.4, tables C.4-2 and C.4-3
+_UNABLE_TO_MATCH, _DESTINATION_UNKNOWN, _UNABLE_TO_PROCESS = 0xA701, 0xA801, 0xC000
 
 
 class Archive:
@@ -60,25 +53,29 @@ class Archive:
         self._rights: Final = rights
         self._channel: Final = channel
         self._index_path: Final = Path(settings["index"])
-        self._destinations: Final[dict[str, tuple[str, int]]] = {
-            title: (host, port) for title, host, port in settings["destinations"]
+        self._destinations: Final = {
+            title: MoveDestination(title, host, port) for title, host, port in settings["destinations"]
         }
         self._title: Final = settings["title"] or "GATEWAY"
+        self._objects: Final = StoredObjects(channel)
 
     def serve(self, ae: AE) -> list[Any]:
-        """Add the Query/Retrieve contexts to `ae` and return the C-MOVE and C-GET event handlers."""
+        """Add the Query/Retrieve contexts to `ae` and return the C-MOVE and C-GET event handlers.
+
+        These send their own responses, as `CallerAssociation` expects.
+        """
         for sop_class in (*FIND, *MOVE, *GET):
             ae.add_supported_context(sop_class)
-        return [(evt.EVT_C_MOVE, self._move), (evt.EVT_C_GET, self._get)]
+        return [(evt.EVT_C_MOVE, self._retrieve), (evt.EVT_C_GET, self._retrieve)]
 
-    def find(self, event: evt.Event) -> Iterator[tuple[int, Dataset | None]]:
+    def find(self, event: evt.Event) -> Iterator[tuple[int | Dataset, Dataset | None]]:
         """Handle a C-FIND request."""
         query = event.identifier
         level = str(query.get("QueryRetrieveLevel", ""))
         if not self._rights.may_search(caller_of(event)):
             yield NOT_AUTHORISED, None
             return
-        if level not in LEVELS:
+        if level not in UNIQUE_KEYS:
             yield DOES_NOT_MATCH_CLASS, None
             return
         keys = _keys(query)
@@ -86,148 +83,87 @@ class Archive:
             {"tell": "search", "by": str(caller_of(event)), "places": [*filter(keys.get, keys)]}
         )
         status = PENDING_WITH_UNSUPPORTED_KEYS if _has_unsupported_key(query) else PENDING
-        with self._open_index() as index:
-            for entry in index.find(level, keys):
-                if event.is_cancelled:
-                    yield CANCELLED, None
-                    return
-                yield status, _find_response(query, {**entry, **_counts(index, query, entry)}, self._title)
+        has_patient_counts = any(name in query for name in PATIENT_COUNTS)
+        try:
+            with self._open_index(OUT_OF_RESOURCES) as index:
+                patient_counts = cache(index.patient_counts)
+                for entry in index.find(level, keys):
+                    if event.is_cancelled:
+                        yield CANCELLED, None
+                        return
+                    counts = patient_counts(entry[PATIENT_ID], entry[ISSUER]) if has_patient_counts else {}
+                    yield status, _find_response(query, {**entry, **counts}, self._title)
+        except RefusalError as refusal:
+            failure = Dataset()
+            failure.Status, failure.ErrorComment = refusal.status, refusal.comment
+            yield failure, None
 
-    def _open_index(self) -> contextlib.closing[ObjectIndex]:
-        """Open the index for one request, because the gateway may replace a corrupt file and C-STORE does not
-        need it.
+    @contextlib.contextmanager
+    def _open_index(self, failure_status: int) -> Iterator[IndexQueries]:
+        """Wait until the index has all stored objects, and open it. Raises `RefusalError`.
+
+        It is opened for each request, because the gateway may replace a corrupt file.
         """
-        return contextlib.closing(ObjectIndex(self._index_path))
+        if reason := self._channel.request({"ask": "index"})["reason"]:
+            raise RefusalError(failure_status, "the query index is not ready: try again later", reason)
+        try:
+            with contextlib.closing(ObjectIndex(self._index_path)) as index:
+                yield index.queries
+        except (sqlite3.Error, StorageError, OSError) as error:
+            raise RefusalError(failure_status, "the query index cannot be read", str(error)) from None
 
-    def _move(self, event: evt.Event) -> Iterator[Any]:
-        """Handle a C-MOVE request. Only configured destinations are allowed."""
-        destination = self._destinations.get(str(event.move_destination).strip())
-        if destination is None:
-            yield None, None
-            return
-        documents = self._matching(event)
-        if not isinstance(documents, list):
-            yield (*destination, {"contexts": [build_context(VERIFICATION)]})
-            yield 1
-            yield documents, None
-            return
-        contexts = self._contexts(documents)
-        yield (*destination, {"contexts": contexts})
-        yield len(documents)
-        yield from self._objects(event, documents)
+    def _retrieve(self, event: evt.Event) -> None:
+        """Handle a C-MOVE or C-GET request."""
+        is_move = event.event == evt.EVT_C_MOVE
+        title = str(event.move_destination).strip() if is_move else ""
+        retrieval = Retrieval(event, self._objects, self._channel, move_to=title)
+        try:
+            if event.context.abstract_syntax not in (MOVE if is_move else GET):
+                raise RefusalError(
+                    DOES_NOT_MATCH_CLASS, "the request does not match its presentation context"
+                )
+            if not self._rights.may_search(caller_of(event)):
+                raise RefusalError(NOT_AUTHORISED, "the caller is not listed in `query`")
+            if is_move and title not in self._destinations:
+                raise RefusalError(_DESTINATION_UNKNOWN, "the destination is not listed in `move_to`")
+            retrieval.send(self._select(event), self._destinations.get(title))
+        except RefusalError as refusal:
+            retrieval.refuse(refusal)
 
-    def _get(self, event: evt.Event) -> Iterator[Any]:
-        documents = self._matching(event)
-        if not isinstance(documents, list):
-            yield 1
-            yield documents, None
-            return
-        _accept_stored_objects(event.assoc)
-        yield len(documents)
-        yield from self._objects(event, documents)
-
-    def _matching(self, event: evt.Event) -> list[tuple[str, str]] | int | Dataset:
-        """Return the objects that match a retrieve request, or an error status."""
-        if not self._rights.may_search(caller_of(event)):
-            return NOT_AUTHORISED
-        query = event.identifier
-        level, keys = str(query.get("QueryRetrieveLevel", "")), _keys(query)
-        if level not in LEVELS or missing(keys, level):
-            return DOES_NOT_MATCH_CLASS
-        with self._open_index() as index:
-            if not index.mixes_patients(keys):
-                return index.documents(keys)
-        failure = Dataset()
-        failure.Status, failure.ErrorComment = _UNABLE_TO_PROCESS, MIXED_STUDY
-        return failure
-
-    def _contexts(self, documents: list[tuple[str, str]]) -> list[Any]:
-        kinds: dict[Context, None] = {}
-        with self._open_index() as index:
-            for _, instance in documents:
-                for entry in index.find("IMAGE", {"SOPInstanceUID": instance}):
-                    kinds[Context(entry["SOPClassUID"], entry["TransferSyntaxUID"])] = None
-        kinds |= dict.fromkeys(context for stored in kinds for context in proposals(stored))
-        return [build_context(*context) for context in list(kinds)[:CONTEXTS_MAX]]
-
-    def _objects(
-        self, event: evt.Event, documents: list[tuple[str, str]]
-    ) -> Iterator[tuple[int, Dataset | None]]:
-        by = str(caller_of(event))
-        if isinstance(event.request, C_MOVE):
-            by = f"{str(event.move_destination).strip()}, requested by {by}"
-        for document, instance in documents:
-            if event.is_cancelled:
-                yield CANCELLED, None
-                return
-            response = self._channel.request({"ask": "fetch", "document": document, "by": by})
-            if "path" not in response:
-                yield PENDING, instance  # type: ignore[misc]  # counts as failed; continue with the next
-                continue
-            path = Path(response["path"])
-            try:
-                yield PENDING, StoredObject(path, instance, caller_of(event).title.strip())
-            finally:
-                with contextlib.suppress(OSError):
-                    path.unlink()
-
-
-def _counts(index: ObjectIndex, query: Dataset, entry: Mapping[str, str]) -> dict[str, str]:
-    """Return the requested counts. Each covers its own level, whatever the level of the query."""
-    requested = {name: source for name, source in COUNTS.items() if name in query}
-    levels = {level for level, _ in requested.values()}
-    totals = {level: index.totals(level, entry) for level in levels}
-    return {name: totals[level][total] for name, (level, total) in requested.items()}
-
-
-class StoredObject(Dataset):
-    """A placeholder data set for a file that is streamed from disk unchanged."""
-
-    def __init__(self, path: Path, instance: str, requester: str) -> None:
-        super().__init__()
-        self.path = path
-        self.requester = requester
-        self.SOPInstanceUID = instance  # the library uses it to list failed instances
+    def _select(self, event: evt.Event) -> Selection:
+        """Return the objects that a retrieve request names. Raises `RefusalError`."""
+        try:
+            level, keys = str(event.identifier.get("QueryRetrieveLevel", "")), _keys(event.identifier)
+        except Exception as error:  # noqa: BLE001 - pydicom can raise anything
+            raise RefusalError(
+                DOES_NOT_MATCH_CLASS, "the request is malformed", type(error).__name__
+            ) from None
+        if level not in UNIQUE_KEYS:
+            raise RefusalError(DOES_NOT_MATCH_CLASS, "the request has no valid QueryRetrieveLevel")
+        if is_universal(keys.get(UNIQUE_KEYS[level], "")):
+            raise RefusalError(DOES_NOT_MATCH_CLASS, f"the request has no {UNIQUE_KEYS[level]}")
+        with self._open_index(_UNABLE_TO_MATCH) as index:
+            selection = index.select(level, keys)
+        if selection.mixes_patients:
+            raise RefusalError(_UNABLE_TO_PROCESS, MIXED_STUDY)
+        texts = (keys.get(name, "") for name in (*UNIQUE_KEYS.values(), ISSUER))
+        if not selection.objects and any({"*", "?"} & {*text} for text in texts if not is_universal(text)):
+            raise RefusalError(DOES_NOT_MATCH_CLASS, "a retrieval cannot have wildcards")
+        return selection
 
 
 class ArchiveAE(WaitingAE):
-    """An AE whose outgoing associations stream `StoredObject` from disk, and use TLS if the source does."""
+    """An AE whose outgoing associations use TLS if the source does."""
 
     def __init__(self, ae_title: str, tls: dict[str, str] | None, folder: Path | None = None) -> None:
         super().__init__(ae_title, folder=folder)
         self._tls: Final = tls
 
     def associate(self, addr: Any, port: int, *args: Any, **kwargs: Any) -> Association:
-        """Open an association with TLS if configured, TCP_NODELAY and `StoredObject` support."""
+        """Open an association with TLS if configured, and TCP_NODELAY."""
         kwargs["tls_args"] = tls_arguments(self._tls, str(addr))
         kwargs["evt_handlers"] = [NO_DELAY_HANDLER, *(kwargs.get("evt_handlers") or ())]
-        association = super().associate(addr, port, *args, **kwargs)
-        _accept_stored_objects(association)
-        return association
-
-
-def _accept_stored_objects(association: Association) -> None:
-    """Patch the association's `send_c_store` to accept a `StoredObject`."""
-    send: Callable[..., Dataset] = type(association).send_c_store.__get__(association)
-
-    def send_stored(dataset: Any, **options: Any) -> Dataset:
-        if not isinstance(dataset, StoredObject):
-            return send(dataset, **options)
-        if options.get("originator_aet"):  # the library names itself instead (PS3.7, 9.1.1.1.6)
-            options["originator_aet"] = dataset.requester
-        meta = read_file_meta_info(dataset.path)
-        stored = Context(str(meta.MediaStorageSOPClassUID), str(meta.TransferSyntaxUID))
-        syntax = choose_syntax(association, stored)
-        if syntax is None or syntax == stored.syntax:  # without a context, the library counts a failure
-            return send(dataset.path, **options)
-        copy = dataset.path.with_suffix(".converted")
-        try:
-            write_converted(dataset.path, copy, syntax)
-            return send(copy, **options)
-        finally:
-            copy.unlink(missing_ok=True)
-
-    vars(association)["send_c_store"] = send_stored
+        return super().associate(addr, port, *args, **kwargs)
 
 
 def _keys(query: Dataset) -> dict[str, str]:

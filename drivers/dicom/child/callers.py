@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 
 from pynetdicom import AE, evt
 from pynetdicom.association import Association
+from pynetdicom.dimse_primitives import C_GET, C_MOVE
 from pynetdicom.pdu_primitives import A_ASSOCIATE
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
@@ -27,6 +28,7 @@ from drivers.dicom.wire.association import Rejection
 
 THREAD_IDLE_S: Final = 1.0  # idle time before an association's threads exit
 POLL_S: Final = 1.0  # interval for checking idle timeouts
+_RETRIEVALS: Final[dict[type, Any]] = {C_MOVE: evt.EVT_C_MOVE, C_GET: evt.EVT_C_GET}
 
 
 class AssociationIdleError(Exception):
@@ -134,6 +136,7 @@ class CallerAssociation(Association):
         self.requestor.address_info = AddressInformation.from_tuple(address)
         for event, handler in handlers:
             self.bind(event, handler)
+        self._own_events: Final = {event for event, _ in handlers}
 
     def run_reactor(self) -> None:
         """Negotiate the association and then serve it. Runs in the association's first thread."""
@@ -154,6 +157,26 @@ class CallerAssociation(Association):
             self._end()
             raise
         self._serve()
+
+    def _serve_request(self, msg: Any, context_id: int) -> None:
+        """Serve a request. The handlers of C-MOVE and C-GET replace the library's whole service."""
+        event, context = _RETRIEVALS.get(type(msg)), self._accepted_cx.get(context_id)
+        if event is None or event not in self._own_events or context is None or not msg.is_valid_request:
+            super()._serve_request(msg, context_id)
+            return
+        attributes = {
+            "request": msg,
+            "context": context.as_tuple,
+            "_is_cancelled": lambda message_id: message_id in self.dimse.cancel_req,
+        }
+        self._is_paused, self.dimse.cancel_req = True, {}  # as in the library; a sender waits for the flag
+        try:
+            evt.trigger(self, event, attributes)
+        except BaseException:
+            self.abort()
+            raise
+        finally:
+            self._is_paused = False
 
     def resume(self) -> None:
         """Restart the threads of an idle association."""

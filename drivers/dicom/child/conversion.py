@@ -6,6 +6,7 @@ retired group lengths are omitted, so the output is written in one pass.
 
 from __future__ import annotations
 
+import shutil
 import struct
 import zlib
 from array import array
@@ -76,6 +77,22 @@ def write_converted(source: Path, target: Path, syntax: str, *, needs_pixels: bo
         chunks = _data_set(reader, scope, None)
         out.write(bytes(PREAMBLE_BYTES) + MAGIC + header.getvalue())
         out.writelines(deflate(chunks) if syntax == DEFLATED else chunks)
+
+
+def pad_to_even_length(path: Path, start: int) -> None:
+    """Pad deflated data to an even length (PS3.5, A.5), or archives drop the connection. Raises `OSError`.
+
+    The file may be a hard link to the stored object, so it is replaced by a padded copy.
+    """
+    if (path.stat().st_size - start) % 2:
+        copy = path.with_suffix(".even")
+        try:
+            shutil.copyfile(path, copy)
+            with copy.open("ab") as file:
+                file.write(b"\0")
+            copy.replace(path)
+        finally:
+            copy.unlink(missing_ok=True)
 
 
 @dataclass

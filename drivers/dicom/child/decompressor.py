@@ -1,7 +1,7 @@
-"""Runs the image decoders for one destination, in a child of the DICOM process.
+"""Runs the image decoders for one destination or source, in a child of the DICOM process.
 
 The decoders are C++ libraries that may abort or hang on corrupt data, and they need numpy. Here, this affects
-no other endpoint, and the memory is returned when the destination is idle.
+no other endpoint, and the memory is returned when its owner is idle.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final
 from gateway.aio.host.children import python_command
 
 # Limit (DICOM): Time to decompress one frame.
-# Beyond: The object is dead-lettered.
+# Beyond: The object is dead-lettered, or its retrieval fails.
 FRAME_TIMEOUT_S: Final = 300.0
 MESSAGE_BYTES_MAX: Final = 1 << 16
 

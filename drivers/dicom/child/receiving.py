@@ -41,6 +41,7 @@ from gateway.core.errors import StorageError
 
 CHUNK_BYTES: Final = 64 << 10  # the SOP class and instance UIDs are near the start
 SOP_CLASS, SOP_INSTANCE = 0x0008_0016, 0x0008_0018
+CONNECT_TIMEOUT_S: Final = 10.0  # the caller of a C-MOVE must get its failure before it times out itself
 PDU_BYTES: Final = 1 << 17  # dcmtk's maximum; the library's 16 KB costs more per image
 
 
@@ -60,6 +61,7 @@ class Receiving:
         if settings["callers"]:
             ae.require_calling_aet = [*settings["callers"], *settings["query"], *settings["worklist"]]
         ae.network_timeout = ae.dimse_timeout = ae.acse_timeout = settings["timeout_s"]
+        ae.connection_timeout = min(settings["timeout_s"], CONNECT_TIMEOUT_S)
         ae.maximum_associations = settings["associations_max"]
         ae.maximum_pdu_size = PDU_BYTES
         ae.add_supported_context(VERIFICATION)

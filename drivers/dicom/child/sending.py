@@ -5,7 +5,6 @@ Progress within an object is reported, so that a large object does not look like
 
 from __future__ import annotations
 
-import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -22,7 +21,7 @@ from drivers.dicom.child.anonymising.pseudonyms import Pseudonyms
 from drivers.dicom.child.associating import NO_DELAY_HANDLER, association_failure, tls_arguments
 from drivers.dicom.child.channel import Message
 from drivers.dicom.child.commitments import read_report, request_commitment
-from drivers.dicom.child.conversion import ConversionError, write_converted
+from drivers.dicom.child.conversion import ConversionError, pad_to_even_length, write_converted
 from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionError, Decompressor
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
 from drivers.dicom.child.responses import describe_response
@@ -160,7 +159,7 @@ class Sending:
         path, kind, instance, offset = file
         try:
             if kind.syntax == DEFLATED:
-                _pad_to_even_length(path, offset)
+                pad_to_even_length(path, offset)
         except OSError as error:
             return {"unprepared": f"{path.parent}: {error.strerror}"}
         try:
@@ -237,19 +236,3 @@ class Sending:
             if self._association is not None and self._association.is_established:
                 self._association.release()
             self._association = None
-
-
-def _pad_to_even_length(path: Path, start: int) -> None:
-    """Pad deflated data to an even length (PS3.5, A.5), or archives drop the connection. Raises `OSError`.
-
-    The file may be a hard link to the stored object, so it is replaced by a padded copy.
-    """
-    if (path.stat().st_size - start) % 2:
-        copy = path.with_suffix(".even")
-        try:
-            shutil.copyfile(path, copy)
-            with copy.open("ab") as file:
-                file.write(b"\0")
-            copy.replace(path)
-        finally:
-            copy.unlink(missing_ok=True)

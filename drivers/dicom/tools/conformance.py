@@ -24,7 +24,7 @@ from pynetdicom._globals import DEFAULT_MAX_LENGTH
 from drivers.dicom.child.receiving import PDU_BYTES
 from drivers.dicom.config import PORT, DicomSource
 from drivers.dicom.destination import IDLE_S
-from drivers.dicom.index import KEYS
+from drivers.dicom.matching import KEYS
 from drivers.dicom.wire import terms
 from drivers.dicom.wire.character_sets import CHARACTER_SETS
 

@@ -95,9 +95,13 @@ def _request(level: str, keys: dict[str, str]) -> Dataset:
 
 def _columns(result: Dataset, level: str) -> Iterable[str]:
     for keyword in RETURN_KEYS[level]:
-        yield str(result.get(keyword, "") or "-")
+        yield _column(result.get(keyword))
     for step in result.get("ScheduledProcedureStepSequence") or []:
-        yield from (str(step.get(keyword, "") or "-") for keyword in STEP)
+        yield from (_column(step.get(keyword)) for keyword in STEP)
+
+
+def _column(value: object) -> str:
+    return (", ".join(map(str, value)) if isinstance(value, MultiValue) else str(value or "")) or "-"
 
 
 def _match_record(result: Dataset, level: str) -> dict[str, object]:

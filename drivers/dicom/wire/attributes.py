@@ -26,6 +26,7 @@ AccessionNumber 00080050 SH
 Modality 00080060 CS
 TimezoneOffsetFromUTC 00080201 SH
 ModalitiesInStudy 00080061 CS
+SOPClassesInStudy 00080062 UI
 Manufacturer 00080070 LO
 InstitutionName 00080080 LO
 ReferringPhysicianName 00080090 PN

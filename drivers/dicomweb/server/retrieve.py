@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.dicom.child.channel import Message
-from drivers.dicom.index import MIXED_STUDY, ObjectIndex
+from drivers.dicom.index_queries import MIXED_STUDY
 from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicom.wire.parser import BIG_ENDIAN, DEFLATED, IMPLICIT
 from drivers.dicomweb.identity import UID, resource_url
@@ -169,16 +169,14 @@ class Retrieve:
         raise RequestError(404, _NOT_FOUND)
 
     async def _find(self, exchange: Exchange) -> Sequence[_Object]:
-        def locate(index: ObjectIndex) -> list[tuple[str, ...]] | None:
-            return None if index.mixes_patients(exchange.uids) else index.locations(exchange.uids)
-
-        if (rows := await self._holdings.query(locate)) is None:
+        selection = await self._holdings.query(lambda index: index.queries.select("IMAGE", exchange.uids))
+        if selection.mixes_patients:
             raise RequestError(
                 409, f"{MIXED_STUDY}: have the sender resend the others, or retrieve single instances"
             )
         return [
             _Object(document, syntax, resource_url(exchange.base_url, *uids), uids)
-            for document, syntax, *uids in rows
+            for document, _, syntax, *uids in selection.objects
         ]
 
     async def _disclose(

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from functools import lru_cache, partial
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
-from drivers.dicom.index import INDEXED, KEYS, MIXED_STUDY, MODALITIES, ObjectIndex
+from drivers.dicom.index import ObjectIndex
+from drivers.dicom.index_queries import MIXED_STUDY
+from drivers.dicom.matching import INDEXED, KEYS, LISTED_WITH_STUDY, OF_SERIES, OF_STUDY, STUDY_LISTS
 from drivers.dicom.wire.attributes import ATTRIBUTES, Attribute
 from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicomweb.identity import resource_url
@@ -23,11 +26,12 @@ from gateway.aio.http.server_session import RequestError
 # Limit (DICOMweb): Results of one search.
 # Beyond: A Warning field says that there are more. The client requests them with `offset`.
 RESULTS_MAX: Final = 20_000
-_SERIES_START, _INSTANCE_START = INDEXED.index("SeriesInstanceUID"), INDEXED.index("SOPInstanceUID")
-_LEVELS: Final = {  # the index's level, and the stored attributes of this level and those above
-    "studies": ("STUDY", INDEXED[:_SERIES_START]),
-    "series": ("SERIES", INDEXED[:_INSTANCE_START]),
-    "instances": ("IMAGE", INDEXED),
+_STUDY_TOTALS: Final = (*STUDY_LISTS, "NumberOfStudyRelatedSeries", "NumberOfStudyRelatedInstances")
+_TOTALS: Final = (*_STUDY_TOTALS, "NumberOfSeriesRelatedInstances")
+_LEVELS: Final = {  # the index's level, and the attributes of this level and those above
+    "studies": ("STUDY", (*LISTED_WITH_STUDY, *_STUDY_TOTALS)),
+    "series": ("SERIES", (*OF_STUDY, *OF_SERIES, *_TOTALS)),
+    "instances": ("IMAGE", (*INDEXED, *_TOTALS)),
 }
 _ATTRIBUTES: Final = {
     **{name: ATTRIBUTES[name] for name in KEYS},
@@ -94,7 +98,7 @@ def _keys(exchange: Exchange) -> dict[str, str]:
             raise RequestError(
                 400, f"found an unsupported query parameter, expected one of {', '.join(KEYS)}"
             )
-        is_list = name.endswith("UID") or name == MODALITIES
+        is_list = name.endswith("UID") or name in STUDY_LISTS
         if name in exchange.uids or (name in keys and not is_list):
             raise RequestError(400, f"found {name} twice, expected it once")
         single = _FORMATS.get(ATTRIBUTES[name].vr)
@@ -119,30 +123,19 @@ def _write_results(query: _Query, path: Path, index: ObjectIndex) -> tuple[int, 
             studies.add(study)
             file.write((b"[" if count == 1 else b",") + msgspec.json.encode(result))
         file.write(b"]")
-    return count, any(index.mixes_patients({_UIDS[0]: study}) for study in studies if study)
+    return count, any(index.queries.mixes_patients(study) for study in studies if study)
 
 
 def _results(query: _Query, index: ObjectIndex) -> Iterator[tuple[str, Mapping[str, object]]]:
     """Yield each result with the UID of its study."""
     level, names = _LEVELS[query.level]
     uids = [name for name in _UIDS if name in names]
-
-    @lru_cache(maxsize=1024)
-    def totals(level: str, name: str, uid: str) -> Mapping[str, str]:
-        return index.totals(level, {name: uid})
-
-    for entry in index.find(level, query.keys, offset=query.offset):
-        study = entry if level == "STUDY" else totals("STUDY", _UIDS[0], entry[_UIDS[0]])
+    for entry in islice(index.queries.find(level, query.keys), query.offset, None):
         texts = {name: entry[name] for name in names} | {
             "SpecificCharacterSet": "ISO_IR 192",
             "InstanceAvailability": "ONLINE",
             "RetrieveURL": resource_url(query.base_url, *(entry[name] for name in uids)),
-            MODALITIES: study["modalities"],
-            "NumberOfStudyRelatedSeries": study["series"],
-            "NumberOfStudyRelatedInstances": study["objects"],
         }
-        if level != "STUDY":
-            texts["NumberOfSeriesRelatedInstances"] = totals("SERIES", _UIDS[1], entry[_UIDS[1]])["objects"]
         attributes = sorted((*_ATTRIBUTES[name], text) for name, text in texts.items())
         yield (
             entry[_UIDS[0]],

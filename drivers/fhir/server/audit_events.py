@@ -42,6 +42,7 @@ _TYPES: Final[Mapping[str, tuple[tuple[str, str, str], str]]] = {
     "refused": (_EXPORT, "R"),
     "missed": (_EXPORT, "R"),
     "read": (_EXPORT, "R"),
+    "retrieve": (_EXPORT, "R"),
     "search": (_QUERY, "E"),
     "show": (_RECORD, "R"),
     "responses": (_RECORD, "R"),

@@ -212,12 +212,23 @@ class AccessAudit(Protocol):
     """A `DocumentIntake` that records each access in the audit log before data is disclosed."""
 
     async def record_access(
-        self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+        self,
+        did: str,
+        *,
+        by: str,
+        resources: Sequence[str] = (),
+        places: Sequence[str] = (),
+        destination: str = "",
+        documents: int = 0,
+        failure: str = "",
     ) -> None:
         """Persist an audit record of an access. On `StorageError`, the data must not be disclosed.
 
         `did` is read, search, create or update. `resources` are names without patient data. `places` are the
         fields that were searched.
+
+        `did` is retrieve for the outcome of a request for several documents. `documents` were sent to
+        `destination`, or else to `by`. `failure` says why others were not, without patient data.
         """
         ...
 

@@ -295,11 +295,26 @@ class RunningSource:
         self._service.trail.record_search(field_paths, source=self.spec.name, by=by)
 
     async def record_access(
-        self, action: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+        self,
+        action: str,
+        *,
+        by: str,
+        resources: Sequence[str] = (),
+        places: Sequence[str] = (),
+        destination: str = "",
+        documents: int = 0,
+        failure: str = "",
     ) -> None:
         """Implement `AccessAudit.record_access`: record an access in the audit log."""
-        trail = self._service.trail
-        await trail.record_access(action, source=self.spec.name, by=by, resources=resources, places=places)
+        details = {
+            "resources": resources,
+            "places": places,
+            "destination": destination,
+            "documents": documents,
+        }
+        if failure:
+            details |= {"outcome": "failed", "reason": failure}
+        await self._service.trail.record_access(action, source=self.spec.name, by=by, details=details)
 
     def _load(self, document: Document, max_bytes: int = 0) -> bytes:
         store, _ = self._service.require_open()

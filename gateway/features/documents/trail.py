@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from gateway.core.documents.document import Document
 from gateway.disk.record import Position
@@ -57,9 +57,9 @@ class DocumentTrail:
         """Record that another system searched documents at these field paths."""
 
     async def record_access(
-        self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
+        self, action: str, *, source: str, by: str, details: Mapping[str, object]
     ) -> None:
-        """Record an access like `AccessAudit.record_access`.
+        """Record an access like `AccessAudit.record_access`. `details` are further fields of the record.
 
         It is on disk when this returns. Raises `StorageError`.
         """

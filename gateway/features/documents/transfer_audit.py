@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -160,13 +160,11 @@ class AuditTrail(DocumentTrail):
         """Record a search by another system. See `DocumentTrail.record_search`."""
         self._add("search", source=source, by=by, places=field_paths)
 
-    async def record_access(
-        self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
-    ) -> None:
+    async def record_access(self, action: str, *, source: str, by: str, details: Mapping[str, Any]) -> None:
         """Record an access durably; see `DocumentTrail.record_access`. Concurrent callers share one sync."""
         if self._worker is None or len(self._waiting) >= WAITING_MAX:
             raise StorageError("the audit log cannot accept records at the moment")
-        self._add(action, source=source, by=by, resources=resources, places=places)
+        self._add(action, source=source, by=by, **details)
         await self.write()
         if self._last_error:
             raise StorageError(f"cannot write the audit log: {self._last_error}")

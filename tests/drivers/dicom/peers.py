@@ -65,12 +65,12 @@ class Archive:
         return [path for path in self.folder.iterdir() if path.stat().st_size > 200]
 
 
-def start_orthanc(folder: Path) -> subprocess.Popen[bytes]:
+def start_orthanc(folder: Path, **modalities: list[object]) -> subprocess.Popen[bytes]:
     """Start an Orthanc archive that has the gateway registered as a modality."""
     settings = {
         "Name": "archive", "StorageDirectory": str(folder / "orthanc"), "DicomAet": "ARCHIVE",
         "DicomPort": ARCHIVE, "HttpPort": 8042, "DicomCheckCalledAet": True,
-        "DicomModalities": {"gateway": ["GATEWAY", "127.0.0.1", PORT]},
+        "DicomModalities": {"gateway": ["GATEWAY", "127.0.0.1", PORT], **modalities},
     }  # fmt: skip
     (folder / "orthanc.json").write_text(json.dumps(settings))
     with (folder / "orthanc.log").open("wb") as log:

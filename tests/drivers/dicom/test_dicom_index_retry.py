@@ -12,6 +12,7 @@ from drivers.dicom.index import ObjectIndex
 from drivers.dicom.index_updater import IndexUpdater
 from gateway.aio.tasks.threads import Worker
 from gateway.core.contracts.document_transport import ArchivedDocument
+from gateway.core.errors import StorageError
 from gateway.core.health.components import ComponentState
 from tests.simulation.gateway.threads import LoopEnvironment
 from tests.support.virtual_time import run
@@ -29,16 +30,19 @@ def start(path: Path, uids: dict[str, str]) -> tuple[ComponentState, list[tuple[
             if id_ > after
         )
 
+    def content(_document: str, *, by: str) -> Iterator[bytes]:
+        raise StorageError("only the attributes are stored")
+
     async def main() -> ComponentState:
         indexer = IndexUpdater(Worker("index", LoopEnvironment()))
-        task = asyncio.create_task(indexer.run(path, SimpleNamespace(read_archive=archived)))
+        task = asyncio.create_task(indexer.run(path, SimpleNamespace(read_archive=archived, content=content)))
         await asyncio.sleep(1)
         task.cancel()
         return indexer.component("ct").state
 
     state = run(main())
     with closing(ObjectIndex(path)) as index:
-        return state, index.documents({})
+        return state, [(item.document, item.instance) for item in index.queries.select("IMAGE", {}).objects]
 
 
 def test_skipped_object_degrades_index_across_restarts_until_indexed(tmp_path: Path) -> None:

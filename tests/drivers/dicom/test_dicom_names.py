@@ -84,7 +84,11 @@ def index(tmp_path):
 
 
 def studies(index, **keys):
-    return "".join(study["StudyInstanceUID"] for study in index.find("STUDY", keys))
+    return "".join(study["StudyInstanceUID"] for study in index.queries.find("STUDY", keys))
+
+
+def instances(index, **keys):
+    return [entry["SOPInstanceUID"] for entry in index.queries.find("IMAGE", keys)]
 
 
 def test_names_match_in_any_script(index):
@@ -99,8 +103,8 @@ def test_names_match_in_any_script(index):
 def test_modalities_select_whole_studies(index):
     expected = {"MR": "2", "SR\\US": "13", "?R": "12", "XA": "", "": "1234", "*": "1234"}
     assert {modality: studies(index, ModalitiesInStudy=modality) for modality in expected} == expected
-    (study,) = index.find("STUDY", {"ModalitiesInStudy": "SR"})
-    assert (study["objects"], sorted(study["modalities"].split("\\"))) == ("2", ["CT", "SR"])
+    (study,) = index.queries.find("STUDY", {"ModalitiesInStudy": "SR"})
+    assert (study["NumberOfStudyRelatedInstances"], study["ModalitiesInStudy"]) == ("2", "CT\\SR")
 
 
 @pytest.mark.parametrize(("one", "other"), [("WEISS", "Weiß"), ("\u0131ş\u0131k", "IŞIK"), ("ipek", "İPEK")])
@@ -111,10 +115,9 @@ def test_special_case_mappings(one, other):
 
 
 def test_totals_include_objects_that_do_not_match(index):
-    (study,) = index.find("STUDY", {"Modality": "SR"})
-    assert (study["objects"], sorted(study["modalities"].split("\\"))) == ("2", ["CT", "SR"])
-    (image,) = index.find("IMAGE", {"Modality": "SR"})
-    assert index.totals("STUDY", image)["objects"] == "2"
+    for level in ("STUDY", "IMAGE"):
+        (entry,) = index.queries.find(level, {"Modality": "SR"})
+        assert (entry["NumberOfStudyRelatedInstances"], entry["ModalitiesInStudy"]) == ("2", "CT\\SR")
 
 
 def test_an_index_of_an_older_release_is_rebuilt_once(index):
@@ -125,15 +128,15 @@ def test_an_index_of_an_older_release_is_rebuilt_once(index):
     index.add([garbled])
     index.upgrade()
     assert index.last() == ""
-    assert len(index.documents({"PatientName": "Hong*"})) == 1  # also during the rebuild
+    assert len(instances(index, PatientName="Hong*")) == 1
     index.add([redecode(archive, garbled)])
     index.upgrade()
     assert index.last() == "1/9"
-    assert index.documents({"PatientName": "홍*"}) == index.documents({"PatientName": "Hong*"}) != []
+    assert instances(index, PatientName="홍*") == instances(index, PatientName="Hong*") != []
 
 
 def test_attributes_that_an_older_release_missed_are_indexed(index):
     data = image_with(sequence(b"UN", IMPLICIT_CODE), SOPInstanceUID="1.2")
     archive = SimpleNamespace(content=lambda _id, by: iter([data]))
     index.add([redecode(archive, ArchivedDocument(id="1/9", fields={"SOPInstanceUID": "1.2"}))])
-    assert index.documents({"PatientID": "VIP7"}) == [("1/9", "1.2")]
+    assert instances(index, PatientID="VIP7") == ["1.2"]

@@ -10,10 +10,8 @@ import pydicom.data
 import pytest
 from pydicom.filereader import dcmread
 from pynetdicom import AE, evt
-from pynetdicom.presentation import build_context
 from pynetdicom.sop_class import CTImageStorage, MRImageStorage, SecondaryCaptureImageStorage, Verification
 
-from drivers.dicom.child.archive import ArchiveAE, StoredObject
 from drivers.dicom.child.negotiation import EXPLICIT
 from drivers.dicom.child.sending import Sending
 from drivers.dicom.wire.parser import BIG_ENDIAN, IMPLICIT
@@ -97,13 +95,3 @@ def test_invalid_uid_is_rejected(archive, tmp_path):
     peer = archive([MRImageStorage], [IMPLICIT])
     assert "not a UID" in peer.send("long", tmp_path)["refused"]
     assert peer.send("MR_small") == STORED
-
-
-def test_retrieved_objects_are_converted(archive, tmp_path):
-    peer = archive([MRImageStorage], [IMPLICIT])
-    path = shutil.copy(FILES / "MR_small_bigendian.dcm", tmp_path / "1.out")
-    contexts = [build_context(MRImageStorage, IMPLICIT)]
-    association = ArchiveAE("GW", None).associate("127.0.0.1", peer.port, contexts=contexts)
-    assert association.send_c_store(StoredObject(path, "1.2.3", "READER")).Status == 0
-    association.release()
-    assert peer.received[0][2].PixelData == dcmread(FILES / "MR_small.dcm").PixelData

@@ -137,7 +137,7 @@ def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
         thread = DetachedWorker("test")
         indexer = IndexUpdater(thread)
         async with running(indexer.run(tmp_path / "index", SimpleNamespace(read_archive=archived))):
-            await until(lambda: indexer.component("ct").progress == 3 and not thread.waiting)
+            await until(lambda: indexer.component("ct").progress >= 3 and not thread.waiting)
         thread.close()
         component = indexer.component("ct")
         assert component.state is ComponentState.DEGRADED
@@ -145,7 +145,7 @@ def test_an_object_that_cannot_be_indexed_is_skipped(tmp_path: Path) -> None:
 
     asyncio.run(main())
     index = ObjectIndex(tmp_path / "index")
-    assert index.documents({}) == [("1/1", "1.1"), ("1/3", "1.3")]
+    assert [item.document for item in index.queries.select("IMAGE", {}).objects] == ["1/1", "1/3"]
     index.close()
 
 

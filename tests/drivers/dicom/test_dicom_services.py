@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.drivers.dicom.scenarios import services
+from tests.drivers.dicom.scenarios import compared, services
 from tests.support.peers import require
 
 pytestmark = pytest.mark.interop
@@ -35,3 +35,12 @@ def test_every_service_with_orthanc(run_scenario) -> None:
 def test_every_service_with_orthanc_and_tls(run_scenario) -> None:
     require("Orthanc")
     run_scenario(services.orthanc_with_tls)
+
+
+@pytest.mark.never_repeated
+@pytest.mark.parametrize(
+    "scenario", [compared.one_archive, pytest.param(compared.many_archives, marks=pytest.mark.long)]
+)
+def test_queries_and_retrievals_agree_with_orthanc(run_scenario, scenario) -> None:
+    require("Orthanc")
+    run_scenario(scenario)

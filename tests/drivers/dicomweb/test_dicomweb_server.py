@@ -392,3 +392,15 @@ def test_partly_corrected_study_is_not_served_as_one_patient(site) -> None:
     assert len(site.get("/studies/1.2.77/series/1.2.77.2").parts()) == 1
     site.store(image(77, 1, PatientID="OTHER"))
     assert len(site.get("/studies/1.2.77").parts()) == 2
+
+
+def test_a_condition_on_a_study_finds_all_of_its_series(site) -> None:
+    first = image(78, 1, AccessionNumber="A78", StationName="ROOM1", InstitutionName="North")
+    site.store(first, image(78, 2, AccessionNumber="", StudyDescription="Perfusion", StationName="ROOM2"))
+    (study,) = site.get("/studies?AccessionNumber=A78&StudyDescription=Perfusion").json()
+    assert [study[tag]["Value"] for tag in ("00080062", "00080080")] == [
+        ["1.2.840.10008.5.1.4.1.1.2"],
+        ["North"],
+    ]
+    assert values(site.get("/series?AccessionNumber=A78").json(), "00081010") == ["ROOM1", "ROOM2"]
+    assert len(site.get("/instances?AccessionNumber=A78").json()) == 2
