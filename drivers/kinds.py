@@ -24,6 +24,7 @@ SHIPPED_DRIVERS: Final = (
     "snmp",
     "text",
     "memory",
+    "python",
 )
 """The shipped drivers by their user-facing names.
 

@@ -64,6 +64,7 @@ ENVIRONMENT = frozenset(
     "EDGE_GATEWAY_FORMATS GATEWAY_REGISTRY GATEWAY_RESTORE_PASSPHRASE_FD GATEWAY_STATE SUDO_USER "
     "GATEWAY_CONSOLE_PID "  # passes the console's child process to a gateway that restarts itself
     "GATEWAY_CONTAINER "  # set in the container image, where error messages give other advice
+    "GATEWAY_PLUGINS "
     "COLUMNS LINES NO_COLOR TERM PATH PYTHONPATH HOME XDG_RUNTIME_DIR XDG_STATE_HOME TMPDIR".split()
 )
 
@@ -231,7 +232,7 @@ def test_drivers_do_not_import_their_command_line_tools() -> None:
     assert not violations, "\n".join(violations)
 
 
-EVERYDAY_WORDS = frozenset({"can", "folder", "http", "memory", "mqtt", "sparkplug", "text"})
+EVERYDAY_WORDS = frozenset({"can", "folder", "http", "memory", "mqtt", "python", "sparkplug", "text"})
 """Drivers whose names are also everyday words, or protocols that the gateway itself speaks."""
 
 OTHER_SPELLINGS = {"iec104": r"60870-5-104"}

@@ -20,6 +20,7 @@ EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.features.redundancy.backlog.outbox.PairOutbox._selected": "SELECTED_VALUES_MAX, with a warning",
     "gateway.features.redundancy.sharing.windows.SharedWindows._with_past": "one entry for each window tag",
     "gateway.pipeline.delivery.listener_backlog.ListenerBacklog._samples": "one for each 5 s of host_silence",
+    "drivers.mqtt.browse.MqttBrowser._undecoded": "_UNDECODED_MAX, its maxlen",
     "drivers.mqtt.taken_messages.TakenMessages._digests": "TAKEN_MAX, its maxlen",
     "drivers.mqtt.taken_messages.TakenMessages._uncommitted": "one for each read since the last commit",
     "drivers.text.driver.TextDriver._held": "HELD_MAX; further lines are counted and reported",

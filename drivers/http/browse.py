@@ -72,7 +72,7 @@ class HttpBrowser:
                 self._last = last
         elif self._last is None or clock.monotonic_ns() - self._last[1] >= _REFRESH_NS:
             try:
-                self._last = await self._fetcher.get(self._path), clock.monotonic_ns()
+                self._last = await self._fetcher.get(self._path, self._selector.decoder), clock.monotonic_ns()
             except TimeoutError as error:
                 raise LinkError(explain(error)) from None
 

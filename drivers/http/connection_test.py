@@ -38,7 +38,7 @@ async def _test_polling(test: ConnectionTest) -> None:
         for name, plan in parts.devices.items():
             test.steps.begin(f"Device {name}")
             try:
-                _check_body(test.steps, plan, await fetcher.get(plan.target))
+                _check_body(test.steps, plan, await fetcher.get(plan.target, plan.selector.decoder))
             except (LinkError, TimeoutError) as error:
                 test.steps.failed(explain(error))
     if not parts.devices:

@@ -17,6 +17,7 @@ from gateway.core.health.wire_counts import WireCounts
 from gateway.kit.http.http_client import retry_after_s
 from gateway.kit.http.web_client import WebClient
 from gateway.kit.line_queue import LineQueue
+from gateway.kit.messages.decoders import Decoders
 
 # Limit (HTTP driver): Delay that a polled server can request with Retry-After.
 # Beyond: The request is repeated after this time.
@@ -52,6 +53,7 @@ class Fetcher:
         self._failed: Final[set[str]] = set()
         self._requests: Final[dict[str, asyncio.Task[bytes]]] = {}
         self._paused_until_ns: Final[dict[str, int]] = {}  # by target; "" stands for the whole server
+        self._decoders: Final = Decoders()
         self._reread_ns = clock.monotonic_ns()
         self._counts: Final = Counter[str]()
         self._statuses: Final = Counter[str]()
@@ -64,11 +66,14 @@ class Fetcher:
             refusals=dict(self._statuses),
         )  # fmt: skip
 
-    async def get(self, target: str) -> bytes:
-        """Return the body at a path and query. Raises `LinkError` or `TimeoutError`."""
+    async def get(self, target: str, decoder: str | None = None) -> bytes:
+        """Return the body at a path and query, with a decoder's result.
+
+        Raises `LinkError` or `TimeoutError`.
+        """
         request = self._requests.get(target)
         if request is None or request.done():
-            request = self._requests[target] = asyncio.create_task(self._get(target))
+            request = self._requests[target] = asyncio.create_task(self._get(target, decoder))
             request.add_done_callback(lambda done: done.cancelled() or done.exception())  # callers may leave
         return await asyncio.shield(request)
 
@@ -78,9 +83,10 @@ class Fetcher:
             request.cancel()
         for client in self.clients:
             client.close()
+        self._decoders.close()
         await asyncio.gather(*self._requests.values(), return_exceptions=True)
 
-    async def _get(self, target: str) -> bytes:
+    async def _get(self, target: str, decoder: str | None) -> bytes:
         is_retry = target in self._failed
         self._failed.add(target)
         await self._wait_until(target)
@@ -99,7 +105,7 @@ class Fetcher:
             finally:
                 self._idle.append(client)
         self._failed.discard(target)
-        return body
+        return await self._decoders.decode(decoder, body)
 
     async def _request(self, client: WebClient, target: str) -> HttpResponse:
         try:

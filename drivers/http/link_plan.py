@@ -91,6 +91,7 @@ class LinkPlan:
         first = self._first_selectors.setdefault(target, selector)
         if first.syntax != selector.syntax:
             keys = f"format: {first.format}" if isinstance(first.syntax, str) else "columns or pattern"
+            keys = f"decoder: {first.decoder}" if first.decoder else keys
             expected = f"{keys}, like the other devices with this path"
             self.problems.append(Problem((*device.path, "format"), f"the format {selector.format}", expected))
 

@@ -97,7 +97,7 @@ class Poller(ReadOnlyDriver):
     async def _read(self, layout: Layout) -> Reading:
         plan = self._parts.devices[layout.device]
         try:
-            self._accept(plan.target, await self.fetcher.get(plan.target))
+            self._accept(plan.target, await self.fetcher.get(plan.target, plan.selector.decoder))
         except (LinkError, TimeoutError) as error:
             self.reason_down, self._has_failed = explain(error), True
             if self._records.pop(plan.target, None) is not None:

@@ -34,12 +34,14 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import CompiledLink, LinkReport, LinkState
+from gateway.core.errors import LinkError
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.ports import Receipt, Sink
 from gateway.core.timing.token_bucket import TokenBucket
 from gateway.kit.browsing import raise_first
 from gateway.kit.commit_acknowledger import CommitAcknowledger
 from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.messages.decoders import Decoders
 from gateway.kit.messages.payloads import PayloadError
 from gateway.kit.messages.pushing_device import PushingDevice
 from gateway.kit.messages.selection import TooLargeError
@@ -94,7 +96,8 @@ class Webhook(ReadOnlyDriver):
         self._clock: Final = clock
         self._token: Final = parts.credentials.secrets.get("token_file", "").strip().encode()
         self._devices: dict[str, PushingDevice] = {}
-        self._paths: set[str] = set()
+        self._paths: dict[str, str | None] = {}  # each with its decoder
+        self._decoders: Final = Decoders()
         self._bucket: Final = TokenBucket(per_s=model.max_rate, capacity=model.max_rate)
         self._counts: Final = Counter[str]()
         self._receipts: dict[int, Receipt] = {}  # those of all requests that may be uncommitted, by identity
@@ -137,7 +140,9 @@ class Webhook(ReadOnlyDriver):
             )
             for name, plan in parts.devices.items()
         }
-        self._parts, self._paths = parts, {plan.target for plan in parts.devices.values()}
+        self._parts = parts
+        self._paths = {plan.target: plan.selector.decoder for plan in parts.devices.values()}
+        self._paths |= {plan.target: plan.selector.decoder for plan in parts.devices.values() if plan.layouts}
         for path in self.bodies.keys() - self._paths:
             del self.bodies[path]
 
@@ -163,6 +168,7 @@ class Webhook(ReadOnlyDriver):
                 self._knows_earlier_requests.set()
                 await self._mark_stale_tags()
         finally:
+            self._decoders.close()
             self._retries.save()
 
     async def _mark_stale_tags(self) -> None:
@@ -268,7 +274,10 @@ class Webhook(ReadOnlyDriver):
         self.traffic.bytes_received += len(body)
         self._counts["in progress"] += 1
         try:
-            body = decompress(body, head.headers, self.body_bytes_max)
+            decoder = self._paths[path]
+            body = await self._decoders.decode(decoder, decompress(body, head.headers, self.body_bytes_max))
+            if self._paths.get(path, "") != decoder:
+                return self.reject(503, _RELOADED, peer)
             self.bodies[path] = body, self._clock.monotonic_ns()
             router = self._parts.routers.get(path)  # None if the path's devices have no tags yet
             key = head.headers.get("idempotency-key", "")
@@ -283,6 +292,8 @@ class Webhook(ReadOnlyDriver):
             return response._replace(on_lost=on_lost)
         except PayloadError as error:
             return self.reject(413 if isinstance(error, TooLargeError) else 400, f"{path}: {error}", peer)
+        except LinkError as error:  # the decoder cannot be called
+            return self.reject(503, str(error), peer)
         finally:
             self._counts["in progress"] -= 1
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+from collections import deque
 from typing import Any, Final
 
 import msgspec
@@ -30,15 +31,17 @@ from gateway.core.contracts.browse import (
 )
 from gateway.core.errors import LinkError
 from gateway.kit.browsing import raise_first, select_page
+from gateway.kit.messages.decoders import Decoders
 from gateway.kit.messages.listing import leaves
 from gateway.kit.messages.paths import format_path
-from gateway.kit.messages.payloads import PayloadError, encode_payload
+from gateway.kit.messages.payloads import PayloadError, encode_payload, results_of
 from gateway.kit.messages.selection import Selector
 from gateway.kit.messages.text_fields import TEXT
 from gateway.kit.mqtt.link import link_problems
 from gateway.kit.mqtt.listen import listen
 from gateway.kit.mqtt.subscriber import Delivery, Subscriber
 
+_UNDECODED_MAX: Final = 200  # the newest messages that a decoder gets for the next page
 _OPEN_TOPICS_MAX: Final = 4  # with more topics than this, their fields are shown only on request
 _PREVIEW_BYTES: Final = 190
 _PLAIN_BYTES_MAX: Final = 4096  # a larger payload is decoded only when its topic is opened
@@ -78,6 +81,8 @@ class MqttBrowser:
         self._scope: str | int = ""
         self._observed = ObservedTopics()
         self._skipped = ""
+        self._decoders: Final = Decoders()
+        self._undecoded: Final[deque[Delivery]] = deque(maxlen=_UNDECODED_MAX)
 
     async def page(self, query: BrowseQuery) -> BrowsePage:
         """Return topics, or the fields of the topic `query.parent`; see `Browser.page`."""
@@ -87,6 +92,10 @@ class MqttBrowser:
             raise LinkError(f"{self._link.url}: {reason}")
         if self._gateway is not None:
             return await self._gateway.page(query, self._clock.monotonic_ns())
+        while self._undecoded:
+            message = self._undecoded.popleft()
+            payload = await self._decoders.decode(self._selector.decoder, message.payload)
+            self._record(msgspec.structs.replace(message, payload=payload))
         if query.parent:
             return await self._fields_page(query)
         recent = [messages[-1] for _, messages in sorted(self._observed.recent.items())]
@@ -102,6 +111,8 @@ class MqttBrowser:
     async def close(self) -> None:
         """Disconnect from the broker."""
         self._subscriber = None
+        self._undecoded.clear()
+        self._decoders.close()
         await self._connection.aclose()
 
     async def _listen(self, scope: str | int) -> Subscriber:
@@ -128,8 +139,11 @@ class MqttBrowser:
     def _record(self, message: Delivery) -> None:
         """Keep the device's records of a message, so that the listed paths are those that its tags need."""
         selector, payloads = self._selector, [message.payload]
+        if selector.decoder and not results_of(message.payload):
+            self._undecoded.append(message)
+            return
         with contextlib.suppress(PayloadError):  # it is listed with the reason
-            if selector.format == TEXT:
+            if selector.format == TEXT or selector.decoder:
                 payloads = [json.dumps(record).encode() for record in selector.select(message.payload)]
             elif selector.conditions or selector.splitter.steps:
                 payload_format, content = guess_content(message.payload)

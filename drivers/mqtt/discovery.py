@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -215,11 +215,17 @@ class Discovery:
         """Return the number of held messages and its limit."""
         return (self._held.level(),) if self._held and self.patterns else ()
 
-    async def restore(self) -> None:
-        """Load the messages that were held when the gateway stopped. Call it before subscribing."""
+    async def restore(self, decoded: Callable[[Delivery], Awaitable[Delivery]]) -> None:
+        """Load the messages that were held when the gateway stopped. Call it before subscribing.
+
+        `decoded(delivery)` adds the results of decoders, which are not stored.
+        """
         if self._held is None:
             return
-        self._assign(await self._held.load())
+        messages = await self._held.load()
+        for message in messages:
+            message.delivery = await decoded(message.delivery)
+        self._assign(messages)
 
     def _assign(self, messages: Iterable[HeldMessage]) -> None:
         """Decide for each held message whether it waits for a new device."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.mqtt.commands import MqttCommands
+from drivers.mqtt.decoding import Decoding
 from drivers.mqtt.device import Device
 from drivers.mqtt.discovery import Discovery
 from drivers.mqtt.duplicates import Duplicates
@@ -50,7 +51,7 @@ class MqttDriver:
             parts.filters,
             sink=sink,
             clock=clock,
-            on_messages=self._on_messages,
+            on_messages=self._receive,
             on_connected=self._on_connected,
             on_lost=self._on_lost,
             on_unreadable=self._on_skipped,
@@ -73,6 +74,9 @@ class MqttDriver:
         self._is_loss_pending = False  # the tags are not marked as lost yet, because the storage is full
         self._points_read = 0
         self._removed_before = 0  # `values_missing` of the readers that were replaced
+        self._decoding: Final = Decoding(
+            self._on_messages, sink=sink, clock=clock, ignored=self._subscriber.ignored
+        )
         self._discovery: Final = Discovery(
             parts,
             sink=sink,
@@ -115,6 +119,7 @@ class MqttDriver:
             if self._discovery.patterns.get(name) is not plan:
                 refresh.update(plan.topics())
         self._discovery.adapt(parts)
+        self._decoding.set_plans(parts.devices.values(), parts.patterns.values())
         self._subscriber.set_filters(parts.filters, refresh)
 
     def report_devices_to(self, add_devices: AddDevices) -> None:
@@ -138,8 +143,9 @@ class MqttDriver:
     async def run(self) -> None:
         """Receive messages until cancelled."""
         await self._duplicates.load()
-        await self._discovery.restore()
         async with asyncio.TaskGroup() as group:
+            group.create_task(self._decoding.run())
+            await self._discovery.restore(self._decoding.decoded)
             group.create_task(self._discovery.run())
             group.create_task(self._mark_stale_tags())
             group.create_task(self._duplicates.run())
@@ -160,13 +166,14 @@ class MqttDriver:
             self.devices.values(),
             points_read=self._points_read,
             counters={name: count for name, count in counters.items() if count},
-            warning=self._duplicates.warning,
+            warning="; ".join(filter(None, (self._duplicates.warning, self._decoding.warning))),
         )
         return self._discovery.ignored.apply_to(report).with_losses(*self._discovery.warnings)
 
     def levels(self) -> tuple[QueueLevel, ...]:
         """Return the depth and limit of each queue."""
-        return (*self._subscriber.levels(), *self._commands.levels(), *self._discovery.levels())
+        parts = self._subscriber, self._commands, self._discovery, self._decoding
+        return tuple(level for part in parts for level in part.levels())
 
     def offline_reason(self, device: str) -> str:
         """Return why the device cannot accept commands now, or "" if it can."""
@@ -179,6 +186,10 @@ class MqttDriver:
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Publish a command once, and wait for the device to report the value."""
         return await self._commands.execute(command, on_sent)
+
+    def _receive(self, deliveries: Sequence[Delivery]) -> list[Receipt]:
+        deliveries, waiting = self._decoding.hold(deliveries)
+        return self._on_messages(deliveries) + waiting if deliveries else waiting
 
     def _on_messages(self, deliveries: Sequence[Delivery]) -> list[Receipt]:
         self._discovery.release()
@@ -216,6 +227,7 @@ class MqttDriver:
                 device.gateway_input.reader.doubt()
             device.offline_ns.clear()  # it may return unnoticed; the broker repeats a retained state
         self._discovery.availability.clear()
+        self._decoding.discard()
         self._is_loss_pending = True
         if not self._sink.is_blocked():
             self._sink.put_all(self._loss_batches())

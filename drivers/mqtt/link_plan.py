@@ -95,7 +95,7 @@ class DevicePlan:
                 self.layout.index[name],
                 tag,
                 tag.write,
-                "json" if feed.format == GATEWAY else feed.format,
+                "json" if feed.format in {GATEWAY, self.model.decoder} else feed.format,
                 self._default_expiry_s(tag.write),
             )
             for feed in self.feeds

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -23,12 +24,14 @@ from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import CompiledLink, LinkReport
+from gateway.core.errors import LinkError
 from gateway.core.health.wire_counts import WireCounts
 from gateway.core.ports import Sink
 from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.link_keys import backoff_of
+from gateway.kit.messages.decoders import Decoders
 from gateway.kit.messages.models import NEVER_NS
-from gateway.kit.messages.payloads import PayloadError
+from gateway.kit.messages.payloads import DecodedPayload, PayloadError, results_of
 from gateway.kit.messages.pushing_device import PushingDevice
 from gateway.kit.messages.reader import MessageReader
 from gateway.kit.messages.selection import UNMATCHED, WITHOUT_FIELDS
@@ -39,6 +42,7 @@ HELD_MAX: Final = 10_000
 _DROPPED: Final = "lines dropped"
 _POLLED_WARNING_NS: Final = 60 * 10**9  # later responses replace a dropped one, so its warning ends early
 _TICK_S: Final = 0.25
+_DECODED_AT_ONCE: Final = 200
 _REOPEN_CHECK_S: Final = 0.01
 _RETRY_TIMEOUTS: Final = 5  # a silent device leaves the link to the others for this many timeouts
 
@@ -84,6 +88,8 @@ class TextDriver:
         self._invalid_at_ns: Final[dict[str, int]] = {}  # by device; set after an unreadable line
         # Lines and disconnections, with their times. They wait undecoded, because a reload replaces layouts.
         self._held: Final[deque[tuple[Line | str, dict[str, int]]]] = deque()
+        self._decoders: Final = Decoders()
+        self._has_undecoded: Final = asyncio.Event()
         self._lost_reason = ""
         self._requests = self._timeouts = self._points_read = self._dropped_ns = 0
         self.adapt(parts)
@@ -123,12 +129,14 @@ class TextDriver:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._endpoint.keep_connected(self._session, unreachable=self._on_lost))
                 tasks.create_task(self._poll())
+                tasks.create_task(self._decode_held())
                 while True:
                     await asyncio.sleep(_TICK_S)
                     self._tick()
         finally:
+            self._decoders.close()
             if count := sum(isinstance(event, Line) for event, _ in self._held):
-                self._ignored.add("lines not stored", "the link stopped while the storage was full", count)
+                self._ignored.add("lines not stored", f"the link stopped while {self._obstacle()}", count)
             self._held.clear()
 
     def _tick(self) -> None:
@@ -197,7 +205,7 @@ class TextDriver:
                 self._echo.remove(line.data)
                 self._ignored.add_expected("echoes of requests")
             elif line.fault or len(self._held) >= HELD_MAX:
-                self._drop(line, line.fault or "the storage is full")
+                self._drop(line, line.fault or self._obstacle())
             else:
                 self._has_response |= bool(self._asked)
                 self._held.append((line, self._now()))
@@ -236,10 +244,13 @@ class TextDriver:
         self._release()
 
     def _release(self) -> bool:
-        """Store the held lines and disconnections. Return whether the storage has room for more."""
+        """Store the held lines and disconnections. Return whether more can be stored at once."""
         while not self._sink.is_blocked():
             if not self._held:
                 return True
+            if self._parts.decoders and self._missing_decoder(self._held[0][0]):
+                self._has_undecoded.set()
+                break
             event, now = self._held.popleft()
             if isinstance(event, str):
                 self._invalid_at_ns.clear()
@@ -249,6 +260,32 @@ class TextDriver:
             elif fault := self._read(event, now):
                 self._drop(event, fault)
         return False
+
+    def _obstacle(self) -> str:
+        return "the storage was full" if self._sink.is_blocked() else "lines were waiting for a decoder"
+
+    def _missing_decoder(self, event: Line | str) -> str | None:
+        if isinstance(event, str):
+            return None
+        return next((name for name in self._parts.decoders if name not in results_of(event.data)), None)
+
+    async def _decode_held(self) -> None:
+        """Add the results of decoders to the first held lines, which stay in place meanwhile."""
+        while True:
+            await self._has_undecoded.wait()
+            self._has_undecoded.clear()
+            if not self._held or (name := self._missing_decoder(self._held[0][0])) is None:
+                continue
+            first = enumerate(islice(self._held, _DECODED_AT_ONCE))
+            entries = [(row, line, now) for row, (line, now) in first if isinstance(line, Line)]
+            try:
+                results = await self._decoders.decode_all(name, [line.data for _, line, _ in entries])
+            except LinkError as error:  # no sender keeps the lines, and the tags must become bad
+                results = [DecodedPayload.of(line.data, name, str(error)) for _, line, _ in entries]
+            for (row, line, now), data in zip(entries, results, strict=True):
+                if row < len(self._held) and self._held[row][0] is line:  # a reload may have released it
+                    self._held[row] = line._replace(data=data), now
+            self._release()
 
     def _drop(self, line: Line, fault: str) -> None:
         self._dropped_ns = self._clock.monotonic_ns()

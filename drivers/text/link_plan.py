@@ -38,6 +38,7 @@ class LinkPlan:
             for name, device in self.devices.items()
         )
         self.selectors: Final = {name: Selector(device) for name, device in self.devices.items()}
+        self.decoders: Final = sorted({item.decoder for item in self.selectors.values() if item.decoder})
         self.routers: Final[dict[Hashable, Router[str]]] = {}
         self.requests: Final[dict[str, tuple[bytes, int]]] = {}  # by device, with the period in ns
         self.problems: Final[list[Problem]] = []

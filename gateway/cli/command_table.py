@@ -38,6 +38,7 @@ BUILTIN_COMMANDS: Final = {
     "test-maps": CliCommand(
         "planning.map_cases:test_maps", "set up", "Run the test cases of maps and configurations."
     ),
+    "try": CliCommand("try_function:try_function", "set up", "Run a function of a plug-in file on a sample."),
     "user": CliCommand("user:user", "set up", "Manage the users of the console and of servers."),
     "console": CliCommand("consoles.console:console", "run", "Serve the web console of a gateway."),
     "container": CliCommand(

@@ -19,7 +19,7 @@ from gateway.disk.state_directory import (
     is_installed,
     state_directory,
 )
-from gateway.terminal.parameters import config_argument
+from gateway.terminal.parameters import config_argument, plugins_option
 
 if TYPE_CHECKING:
     from gateway.cli.consoles.console_child import ConsoleChild
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Also run the web console, and print the setup address if there is no administrator.",
 )
+@plugins_option
 def run(config: Path, state: Path | None, log_level: str, *, with_console: bool) -> None:
     """Run the gateway with the configuration in DIR.
 

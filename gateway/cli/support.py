@@ -20,7 +20,7 @@ from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.state_directory import INSTALLED_CONFIG, default_state_dir
 from gateway.terminal.default_url import DEFAULT_URL
-from gateway.terminal.parameters import config_option, configuration
+from gateway.terminal.parameters import config_option, configuration, plugins_option
 from gateway.terminal.running_site import find_site
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import gateway_options, state_of
@@ -55,6 +55,7 @@ _README: Final = (
 @click.command(short_help="Create a support bundle without secrets.")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 @config_option
+@plugins_option
 @gateway_options
 def support(file: Path, config: Path | None, url: str) -> None:
     """Create a support bundle in FILE (zip).
@@ -123,6 +124,8 @@ Part = Iterator[tuple[str, bytes | Exception]]
 
 
 def _versions() -> Part:
+    from gateway.config.plugin_files.declarations import plugin_files
+
     packages = sorted(
         {f"{distribution.metadata['Name']} {distribution.version}" for distribution in distributions()},
         key=str.lower,
@@ -136,6 +139,7 @@ def _versions() -> Part:
         "disk here": f"{disk.free / 1e9:.1f} GB of {disk.total / 1e9:.1f} GB free",
         "load": " ".join(f"{load:.2f}" for load in os.getloadavg()),
     }
+    packages += [f"plug-in file {file.summary()}" for file in plugin_files()]
     text = "\n".join([*(f"{key}: {value}" for key, value in facts.items()), "", *packages, ""])
     yield "versions.txt", text.encode()
 

@@ -11,12 +11,14 @@ from gateway.config.form_hints import FormHints
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
 from gateway.config.parsing.scalars import format_choices, format_value
+from gateway.config.plugin_files.names import FunctionName, FunctionRole, PluginFunction
 from gateway.config.secret_marks import NotSecret
 from gateway.config.values import fault
 from gateway.core.errors import Problem
 
 SEGMENT_ACTIONS: Final = ("insert", "join", "renumber", "split", "extract")
-ACTIONS: Final = ("set", "copy", "remove", "lookup", "replace", "charset", "build", "time", *SEGMENT_ACTIONS)
+FIELD_ACTIONS: Final = ("set", "copy", "remove", "lookup", "replace", "charset", "build", "time")
+ACTIONS: Final = (*FIELD_ACTIONS, *SEGMENT_ACTIONS, "python")
 
 TableColumns: TypeAlias = tuple[str, str | None, str | None, str | None]
 """The file of a lookup table, the titles of its key and value columns, and its encoding, as configured."""
@@ -180,6 +182,14 @@ class EditStep(Model):
     extract: str | None = Field(
         None, min_length=1, description="Path of an embedded file, which is sent instead of the document."
     )
+    python: FunctionName | None = Field(
+        None, description="A function of a plug-in file that changes the document: `lab.fix`. See python.md."
+    )
+
+    @property
+    def function(self) -> PluginFunction | None:
+        """The function that `python` names."""
+        return None if self.python is None else PluginFunction.parse(FunctionRole.STEP, self.python)
 
     @property
     def has_parts(self) -> bool:
@@ -220,7 +230,7 @@ class EditStep(Model):
             yield Problem((), found, "a separate step for each action, so that their order is clear")
         elif self.charset is not None and self.each:
             yield Problem(("each",), "each with charset", "no each: a document has one character set")
-        elif self.each and (self.split or self.renumber):
+        elif self.each and (self.split or self.renumber or self.python):
             yield Problem(("each",), f"each with {actions[0]}", "no each: it applies to the whole message")
         elif not self.each and (self.join or self.extract):
             yield Problem((), f"{actions[0]} without each", "`each` with the segment, such as `each: OBX`")

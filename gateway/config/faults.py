@@ -31,6 +31,7 @@ from gateway.config.parsing.tree import (
     position_of,
     walk,
 )
+from gateway.config.plugin_files.names import PluginFunction
 from gateway.config.referenced_files import MayStop, ReferencedFile, no_connection
 from gateway.config.values import NAME_EXPECTED
 from gateway.core.errors import FoundExpectedError, PathPart
@@ -84,6 +85,7 @@ class Collector:
         self.missing: list[str] = []  # the maps and drivers that are used but not installed, as "map NAME"
         self.unreadable_files: dict[str, UnreadableFile] = {}  # by the line that `errors` returns
         self.referenced_files: list[ReferencedFile] = []
+        self.plugin_functions: list[tuple[FilePosition, PluginFunction]] = []  # where each is named
         self.may_stop: MayStop = no_connection
         self.is_readable = True  # False if a file is missing or cannot be parsed, so its content is unknown
         # positions with a parser error, where follow-up errors are suppressed

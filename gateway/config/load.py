@@ -38,6 +38,7 @@ from gateway.config.resolve.exposures import Exposures
 from gateway.config.resolve.identities import check_devices, check_receivers, check_rules
 from gateway.config.resolve.left_out import leave_out_calculated, leave_out_undiscovered
 from gateway.config.resolve.links import Links, uplinks
+from gateway.config.resolve.plugin_functions import check_functions, uses_of
 from gateway.config.resolve.read_features import leave_out_tag_keys, read_sections, runnable_command_rules
 from gateway.config.resolve.reading import HostSections
 from gateway.config.resolve.result_types import settle_result_types
@@ -310,6 +311,11 @@ def _assemble(
     commands = runnable_command_rules(host, sections, unusable)
     leave_out_tag_keys(specs, locator.root, collector)
     _report_denials(root, sources, collector)
+    collector.plugin_functions += uses_of(
+        locator.root, links.specs, (*specs.values(), *devices.pattern_specs.values())
+    )
+    state = () if kinds.state is None else (kinds.state(file.parent),)
+    plugin_files = check_functions(collector, (file.parent, *state))
     if gateway is None or http is None or journal is None or console is None or collector:
         return ValidExposures(
             expose=(*expose, *server_bridges), devices={**specs, **calculated.devices}, located=locator
@@ -345,6 +351,7 @@ def _assemble(
         left_out=tuple(collector.left_out[already_left_out:]),
         skipped=collector.skipped,
         files=tuple(collector.referenced_files),
+        plugin_files=plugin_files,
         may_stop=collector.may_stop,
         console_secrets_dir=collector.console_secrets_dir,
         sources=sources,

@@ -294,6 +294,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True, dict=True):  # `dict` hold
     # why a link, device or uplink of the files is absent, such as for a missing extra; by section and name
     skipped: Mapping[tuple[str, str], str] = {}
     files: tuple[ReferencedFile, ...] = ()  # those that its keys name: see `needed_files`
+    plugin_files: tuple[str, ...] = ()  # the names of those that it uses, without suffix
     may_stop: MayStop = no_connection  # as given to `load`
     console_secrets_dir: Path | None = None  # where a credential that is set in the console appears
     sources: Sources

@@ -193,6 +193,11 @@ class Tag(Model):
         """Return the type of the value that the driver provides. Each driver's model implements this."""
         raise NotImplementedError
 
+    @classmethod
+    def has_value_type(cls) -> bool:
+        """Return whether a driver's model implements `value_type`."""
+        return cls.value_type is not Tag.value_type
+
     def native_type(self) -> NativeType | None:
         """Return the exact type of the driver's values if they are arrays, unsigned 64-bit or dates."""
         return None

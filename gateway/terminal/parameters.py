@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,22 @@ config_option: Final = click.option(
     metavar="DIR",
     help="Configuration directory. Default: the current directory if it has a gateway.yaml, otherwise "
     "/etc/edge-gateway.",
+)
+
+
+def _use_plugins(_context: click.Context, _option: click.Parameter, directory: Path | None) -> None:
+    if directory is not None:
+        os.environ["GATEWAY_PLUGINS"] = str(directory.absolute())  # child processes need it too
+
+
+plugins_option: Final = click.option(
+    "--plugins",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    metavar="DIR",
+    expose_value=False,
+    callback=_use_plugins,
+    help="Directory of plug-in files. Default: $GATEWAY_PLUGINS, otherwise "
+    "/usr/local/lib/edge-gateway/plugins.",
 )
 
 

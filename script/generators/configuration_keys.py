@@ -46,6 +46,7 @@ from drivers.mqtt.models import Availability, MqttDevice, MqttLink, MqttTag, Mqt
 from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
 from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.server_link import OpcUaExposed, OpcUaExposure, OpcUaServerLink
+from drivers.python.models import PythonDevice, PythonLink, PythonTag
 from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink, RtosTag
 from drivers.s7.models import S7Device, S7Expect, S7Link, S7Tag
 from drivers.snmp.models import SnmpDevice, SnmpLink, SnmpTag
@@ -153,6 +154,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs/reference/mqtt-keys.md": (MqttLink, MqttDevice, Availability, MqttTag, MqttWrite),
     ROOT / "docs/reference/http-keys.md": (HttpLink, HttpDevice),
     ROOT / "docs/reference/memory-keys.md": (MemoryTag,),
+    ROOT / "docs/reference/python-keys.md": (PythonLink, PythonDevice, PythonTag),
     ROOT / "docs/reference/text-keys.md": (TextLink, TextDevice),
     ROOT / "docs/reference/iec61850-keys.md": (
         Iec61850Link, OsiAddress, Iec61850Device, ReportBlock, Iec61850Tag, Iec61850Write,

@@ -38,6 +38,7 @@ LINKS: list[dict[str, Any]] = [
     {"driver": "http", "listen": "127.0.0.1:0", "token_file": "secret"},
     {"driver": "iec104", "protocol": "iec101", "host": "127.0.0.1:101"},
     {"driver": "memory"},
+    {"driver": "python", "plugin": "meter"},
     {"driver": "mqtt", "url": "mqtt://127.0.0.1:1"},
     {"driver": "opcua", "url": "opc.tcp://127.0.0.1:1", "security": "none"},
     {"driver": "snmp", "host": "127.0.0.1:1"},

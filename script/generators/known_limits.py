@@ -24,6 +24,7 @@ CHAPTERS = {
         "drivers/modbus": "Modbus",
         "drivers/mqtt": "MQTT devices",
         "drivers/opcua": "OPC UA",
+        "drivers/python": "Plug-in files",
         "drivers/rtos": "RTOS boards",
         "drivers/s7": "S7",
         "drivers/snmp": "SNMP",

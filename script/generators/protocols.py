@@ -7,7 +7,7 @@ import yaml
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/protocols.md"
-WITHOUT_PROTOCOL = {"folder", "memory", "documents"}
+WITHOUT_PROTOCOL = {"folder", "memory", "python", "documents"}
 UPLINK_PAGES = {"mqtt": "publishing", "sparkplug": "sparkplug"}  # the others are in databases.md
 TEXT = """\
 # Protocols
@@ -25,8 +25,8 @@ For other protocols, see [Unsupported protocols and features](../start/unsupport
 |---|---|---|---|
 {drivers}
 
-The drivers [`folder`](../../drivers/folder/README.md) and [`memory`](../../drivers/memory/README.md)
-use no protocol.
+The drivers [`folder`](../../drivers/folder/README.md), [`memory`](../../drivers/memory/README.md) and
+[`python`](../../drivers/python/README.md) use no protocol.
 
 ## Uplinks
 

@@ -140,7 +140,7 @@ def test_probe_without_a_driver_uses_the_default_driver(
 ) -> None:
     assert "expected DIR LINK UNIT [ADDRESS]" in run("probe").output
     assert "expected DIR LINK UNIT [ADDRESS]" in run("probe", "modbus").output
-    probed = ", ".join(kind for kind in SHIPPED_DRIVERS if kind != "memory")
+    probed = ", ".join(kind for kind in SHIPPED_DRIVERS if kind not in {"memory", "python"})
     expected = f"driver folder has no probe, expected {probed}, dicom, dicomweb, fhir, hl7, bar"
     assert expected in run("probe", "folder", "x").output
     monkeypatch.chdir(tmp_path)

@@ -32,7 +32,7 @@ SERVERS = {
     "sparkplug text",
 }
 FILES = {  # these write a file, or print one unchanged
-    "": "import init schema support",
+    "": "import init schema support try",
     "can": "convert record",
     "cluster": "certificates key snapshot",
     "dicom": "conformance fetch",

@@ -30,6 +30,7 @@ ROOT = Path(__file__).parents[2]
         "modbus",
         "mqtt",
         "opcua",
+        "python",
         "rtos",
         "s7",
         "snmp",

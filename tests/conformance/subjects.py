@@ -11,6 +11,7 @@ from tests.conformance.logix_controller import LogixController
 from tests.conformance.modbus_device import ModbusDevice
 from tests.conformance.mqtt_device import MqttSensor
 from tests.conformance.opcua_server import OpcUaServer
+from tests.conformance.python_device import PythonDevice
 from tests.conformance.rtos_board import RtosBoard
 from tests.conformance.s7_controller import S7Controller
 from tests.conformance.snmp_agent import SnmpAgent
@@ -31,6 +32,7 @@ SHIPPED = {  # adapter, folder with quality.yaml, section
     "can": (RawCanNode, "drivers/can", "conformance of raw CAN"),
     "j1939": (J1939Node, "drivers/can", "conformance of J1939"),
     "canopen": (CanOpenNode, "drivers/can", "conformance of CANopen"),
+    "python": (PythonDevice, "drivers/python", "conformance"),
     "rtos": (RtosBoard, "drivers/rtos", "conformance"),
     "mqtt": (MqttSensor, "drivers/mqtt", "conformance"),
     "sparkplug": (SparkplugNode, "drivers/sparkplug", "conformance"),

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import subprocess
 import threading
 import time
 from functools import partial
@@ -21,16 +22,22 @@ class LawEnvironment(SocketEnvironment):
 
 
 def check_in_virtual_time(law, adapter_class, filesystem=None):
-    clock = VirtualClock()
+    clock, children = VirtualClock(), []
+
+    class Child(subprocess.Popen):
+        def __init__(self, *args, **options):
+            super().__init__(*args, **options)
+            children.append(self)
 
     async def main():
         clock.loop = asyncio.get_running_loop()
         disable_nagle(clock.loop)
-        wait_for_threads(clock.loop)
+        wait_for_threads(clock.loop, children)
         await check_law(law, adapter_class, clock=clock)
 
     with (
         LawEnvironment(clock=clock, filesystem=filesystem or SmallDisk()).as_current(),
+        patch("subprocess.Popen", Child),
         patch("socket.create_connection", partial(connect_without_delay, socket.create_connection)),
         patch(
             "drivers.can.bus.library.time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _s: None)
@@ -57,12 +64,13 @@ def disable_nagle(loop):
     loop.connect_accepted_socket = accept_without_delay
 
 
-def wait_for_threads(loop):
-    """Let the clock jump only while all other threads sleep, such as the reader of a CAN adapter."""
+def wait_for_threads(loop, children=()):
+    """Let the clock jump only while `children` and all other threads sleep."""
     advance, earlier_threads = loop.advance, set(threading.enumerate())
 
     def advance_if_idle(seconds):
-        threads = [thread for thread in threading.enumerate() if thread not in earlier_threads]
+        threads = [thread.native_id for thread in threading.enumerate() if thread not in earlier_threads]
+        threads += [child.pid for child in children if child.returncode is None]
         counts = [switches_if_asleep(thread) for thread in threads]
         if threads and (None in counts or counts != [switches_if_asleep(thread) for thread in threads]):
             time.sleep(0.0001)
@@ -73,9 +81,9 @@ def wait_for_threads(loop):
     loop.run_in_executor = partial(asyncio.SelectorEventLoop.run_in_executor, loop)  # a job may hang
 
 
-def switches_if_asleep(thread):
+def switches_if_asleep(thread_id):
     """Return the context switch counts of a sleeping thread, or None if it is awake."""
-    folder = f"/proc/self/task/{thread.native_id}"
+    folder = f"/proc/{thread_id}/task/{thread_id}"
     try:
         with open(f"{folder}/status", "rb", buffering=0) as file:
             status = file.read(4096)

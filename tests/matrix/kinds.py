@@ -27,6 +27,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
     "link modbus": "link/boilers",
     **{key.replace("/", " "): key for key in LINKS},
     "link memory": Gap("it has no peer; tests/drivers/memory tests the failures of its files"),
+    "link python": Gap("its peer is the user's code; tests/conformance and tests/kit/functions test it"),
     "server modbus": "server/building",
     "server dnp3": _NO_PLANT,
     "server iec104": _NO_PLANT,

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.api.management.service import CONSOLE_USER, STORAGE_USER
+from gateway.config.plugin_files.names import DEFAULT_DIRECTORY
 from gateway.fleet.locations import Locations
 from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
@@ -151,3 +152,13 @@ def test_only_the_installer_enrolment_and_reset_may_write_releases() -> None:
 def test_no_unit_needs_a_writable_disk_for_its_devices() -> None:
     """systemd 252 prepares a private /dev in /tmp."""
     assert [unit.name for unit in SYSTEMD.glob("*.service") if "PrivateDevices=" in unit.read_text()] == []
+
+
+@pytest.mark.parametrize(
+    "name", ["", "-console", "-agent", "-installer", "-fleet-server", "-storage", "-enrol", "-reset"]
+)
+def test_no_service_can_write_to_the_plug_in_directory(name) -> None:
+    lines = (SYSTEMD / f"edge-gateway{name}.service").read_text().splitlines()
+    writable = [path for line in lines if line.startswith("ReadWritePaths=") for path in line[15:].split()]
+    assert "ProtectSystem=strict" in lines
+    assert not [path for path in writable if DEFAULT_DIRECTORY.is_relative_to(path.lstrip("-"))]

@@ -23,6 +23,15 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     licence: str
 
 
+class InstalledFile(msgspec.Struct, frozen=True, kw_only=True):
+    """A plug-in file. `errors` says why it or its functions cannot be used."""
+
+    name: str
+    sha256: str
+    functions: tuple[str, ...]
+    errors: tuple[str, ...]
+
+
 class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
     """Versions of the gateway, Python, the operating system and the installed packages."""
 
@@ -31,6 +40,7 @@ class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
     system: str
     machine: str
     components: tuple[Component, ...]
+    plugin_files: tuple[InstalledFile, ...] = ()
 
 
 def about_route(worker: Worker) -> Route:
@@ -51,6 +61,8 @@ def about_route(worker: Worker) -> Route:
 
 def about() -> SystemInfo:
     """Collect version and licence information from the metadata files of the installed packages."""
+    from gateway.config.plugin_files.declarations import plugin_files
+
     components = []
     for distribution in distributions():
         fields = distribution.metadata
@@ -63,6 +75,15 @@ def about() -> SystemInfo:
         system=_system(),
         machine=platform.machine(),
         components=tuple(sorted(components, key=lambda found: found.name.lower())),
+        plugin_files=tuple(
+            InstalledFile(
+                name=file.path.name,
+                sha256=file.digest,
+                functions=(*file.functions,),
+                errors=(*file.errors(),),
+            )
+            for file in plugin_files()
+        ),
     )
 
 

@@ -16,7 +16,7 @@ from gateway.disk.state_directory import INSTALLED_STATE, default_state_dir, is_
 from gateway.terminal.control_options import state_option
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
-from gateway.terminal.parameters import EXIT_CONFIG, config_argument
+from gateway.terminal.parameters import EXIT_CONFIG, config_argument, plugins_option
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -33,6 +33,7 @@ _LOCATED: Final = re.compile(r"(.+?):(\d+):(\d+): (.*)", re.DOTALL)
     "--against-running", is_flag=True, help="Also show what a reload would do to the running gateway's state."
 )
 @state_option(default="that of DIR, or with --against-running, your running gateway's")
+@plugins_option
 @json_option
 def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     """Check the configuration in DIR for errors.
@@ -47,6 +48,7 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
     from gateway.change.plan_text import plan_lines, rejection_reasons
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
+    from gateway.config.plugin_files.declarations import plugin_files
     from gateway.config.referenced_files import empty_password_warnings
     from gateway.config.resolve.device_patterns import describe_patterns
     from gateway.config.resolve.discovered_tags import describe_discovered
@@ -64,8 +66,10 @@ def check(config: Path, state: Path | None, *, against_running: bool) -> None:
         state = state or find_state_dir(may_skip_local=False)
     report = check_config(config, kinds(state=state))
     errors = list(report.errors)
+    files = plugin_files()
     warnings = [*plugin_errors(), *uplink_errors(), *report.warnings]
-    notes: list[str] = []
+    warnings += [line for file in files for line in file.errors() if not any(line in old for old in warnings)]
+    notes = [f"plug-in file {file.summary()} (note)" for file in files]
     if report.site is not None:
         try:
             compiled = compile_site(report.site)

@@ -13,7 +13,7 @@ from gateway.core.errors import ConfigError
 from gateway.core.formatting import format_count
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
-from gateway.terminal.parameters import configuration
+from gateway.terminal.parameters import configuration, plugins_option
 from gateway.terminal.text import echo, strip_control_characters
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 @click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
 @CONFIG_OPTION
 @json_option
+@plugins_option
 def test_maps(names: tuple[str, ...], config: Path | None) -> None:
     """Run the test cases of maps and configurations.
 

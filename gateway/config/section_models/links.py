@@ -11,6 +11,7 @@ from gateway.config import form_layouts
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.alarms import DeviceAlarm
 from gateway.config.model import UID_DESCRIPTION, Attributes, Model, Name, defaults
+from gateway.config.plugin_files.names import PluginFunction
 from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, HostPort, Text
 from gateway.core.errors import Problem
@@ -148,6 +149,10 @@ class Link(Model):
 
     def files(self) -> tuple[str, ...]:
         """Return the files that the link uses. A reload restarts the link if their content has changed."""
+        return ()
+
+    def plugin_functions(self) -> Iterable[tuple[str, PluginFunction]]:
+        """Return the functions of plug-in files that the link uses, each with the key that names it."""
         return ()
 
     @classmethod
@@ -299,6 +304,10 @@ class Device(Model):
 
         A reload restarts its link if their content has changed.
         """
+        return ()
+
+    def plugin_functions(self) -> Iterable[tuple[str, PluginFunction]]:
+        """Return the functions of plug-in files that the device uses, each with the key that names it."""
         return ()
 
     def with_site_zone(self, time_zone: str | None) -> Self:  # noqa: ARG002 - for subclasses

@@ -101,6 +101,7 @@ class BackupMetadata(msgspec.Struct, frozen=True, kw_only=True):
     has_console: bool | None = None  # whether the console had a certificate
     fleet_key: str | None = None  # the public key of the gateway's fleet identity; "" if it had none
     elsewhere: tuple[str, ...] = ()  # descriptions of programs' data on other machines, which is NOT included
+    plugin_files: dict[str, str] = {}  # name → SHA-256, for those that the site uses, which are NOT included
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from gateway.disk.state_directory import JOURNAL
 from gateway.terminal.access_audit import write_audit
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.locate import state_dir_of
-from gateway.terminal.parameters import config_option, configuration
+from gateway.terminal.parameters import config_option, configuration, plugins_option
 from gateway.terminal.password import prompt_passphrase, read_passphrase
 from gateway.terminal.running_site import find_site
 from gateway.terminal.text import echo
@@ -57,6 +57,7 @@ PERSONAL: Final = "documents and patient data"
     "--list", "is_list", is_flag=True, help="Verify FILE and list its contents instead of creating a backup."
 )
 @json_option
+@plugins_option
 def backup(
     file: Path,
     config: Path | None,
@@ -97,6 +98,7 @@ def backup(
 @click.option("--finish", "is_finish", is_flag=True, help="Only finish an interrupted restore.")
 @click.option("--no-check", is_flag=True, help="Restore even if the gateway will not start.")
 @click.option("--finish-reset", is_flag=True, help="Only finish the part of a factory reset that needs root.")
+@plugins_option
 def restore_command(
     file: Path | None,
     config: Path | None,

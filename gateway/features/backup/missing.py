@@ -9,6 +9,7 @@ from pathlib import Path
 from gateway.api.certificates import AUTHORITY
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import credential_path
+from gateway.config.plugin_files.declarations import plugin_path, read_plugin_file
 from gateway.disk.state_directory import storage_dir
 from gateway.features.backup.archive import BackupMetadata
 from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout, is_within
@@ -38,6 +39,11 @@ def still_missing(
             "--with-secrets, or pair all gateways again"
         )
     yield from checked.lacking
+    for name, digest in head.plugin_files.items():
+        file = read_plugin_file(plugin_path(name))
+        if not file.digest or digest not in {"", file.digest}:
+            version = f", in the version with SHA-256 {digest}" if digest else ""
+            yield f"the plug-in file {file.path}{version}: no backup contains code, so root must install it"
     has_certificate = any(name.startswith(f"{CONSOLE}/") for name in layout.targets)
     if not has_certificate and not is_same_machine(layout.state, head) and _had_console(head, checked):
         yield (

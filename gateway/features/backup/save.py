@@ -15,6 +15,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.load import load
+from gateway.config.plugin_files.declarations import plugin_files
+from gateway.config.referenced_files import any_connection
 from gateway.config.secrets.inventory import Inventory, read_inventory
 from gateway.core.errors import ConfigError
 from gateway.disk.backup_lock import locked_for_backup
@@ -144,6 +147,7 @@ def save(
             has_console=has_console,
             fleet_key=fleet_key(state) or "",
             elsewhere=tuple(stored_elsewhere(inventory.root, with_objects=with_objects)),
+            plugin_files=_plugin_files(config, state, reads),
         )
         objects = storage_dir(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
@@ -229,3 +233,15 @@ def _write(
         objects=copied,
         has_console_certificate=any(item.name.startswith(f"{CONSOLE_MEMBER}/") for item in file_items),
     )
+
+
+def _plugin_files(config: Path, state: Path, reads: RootReads) -> dict[str, str]:
+    """Return the digests of the plug-in files that a site uses, or of all if its configuration has errors."""
+    if not (digests := {file.path.stem: file.digest for file in plugin_files()}):
+        return {}
+    try:
+        with reads.activate():
+            used = load(config, kinds(state=state), may_stop=any_connection).plugin_files
+    except ConfigError:
+        return digests
+    return {name: digests.get(name, "") for name in used}

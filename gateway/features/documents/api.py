@@ -39,8 +39,10 @@ QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
 
 `waiting`: the destination is not accepting documents. `removed`: it is no longer configured.
 """
-PreviewOutcome: TypeAlias = Literal["edited", "unchanged", "original", "mapped", "failed"]
-"""The form in which a destination receives a document.
+PreviewOutcome: TypeAlias = Literal[
+    "edited", "unchanged", "original", "mapped", "dropped", "waiting", "failed"
+]
+"""The form in which a destination receives a document, or why it does not.
 
 `unchanged`: its route has an edit, which changes no byte. `original`: its route has no edit.
 """
@@ -213,7 +215,7 @@ class EditPreview(msgspec.Struct, frozen=True, kw_only=True):
 
     destination: str
     outcome: PreviewOutcome
-    reason: str = ""  # why the edit fails, or why the list of changes is empty
+    reason: str = ""  # why it would not be sent, or why the list of changes is empty
     maps: tuple[str, ...] = ()  # maps whose output is sent
     changes: tuple[FieldChange, ...] = ()
     left_out: int = 0  # number of further changes

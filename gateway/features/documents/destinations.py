@@ -23,12 +23,14 @@ from gateway.disk.record import Position
 from gateway.features.documents.api import DocumentRefusal
 from gateway.features.documents.delivery.edited_delivery import EditedDelivery
 from gateway.features.documents.delivery.router import DocumentService
+from gateway.features.documents.delivery.stored_steps import StoredSteps
 from gateway.features.documents.records import TAKEN_OVER, StoredDocument, id_text
 from gateway.features.documents.repair.reporting import ReportingDestination
 from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
 from gateway.features.documents.storage.parts import NO_PARTS, SentParts
 from gateway.features.documents.storage.queue import Delivery
 from gateway.features.documents.translation import NO_MAP, Translation
+from gateway.pipeline.edit.function_steps import DroppedError, StepError
 from gateway.pipeline.plan.plugins import load_destination_factory
 
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
@@ -85,6 +87,7 @@ class RunningDestination:
         self._translations: Final = translations
         self.activity = 0  # changes while a large document is edited or sent
         self._partial: dict[Position, PartialDelivery] = {}  # progress of the documents in flight
+        self._failed_steps: Final[dict[Position, str]] = {}  # from `_order_keys` until `_send`
         self.spec: Final = spec
         self.transport: Final[DocumentDestination] = (
             UplinkDestination(spec.name, publish)
@@ -101,6 +104,8 @@ class RunningDestination:
             spec.name,
             self._reporting,
             lambda: translations.edits,
+            steps=StoredSteps(spec.name, service),
+            on_dropped=self._reporting.report_no_effect,
             trail=service.trail,
             results_max=spec.model.at_once(),
         )
@@ -142,23 +147,32 @@ class RunningDestination:
 
     async def _order_keys(self, transport: OrderedDestination, delivery: Delivery) -> OrderKeys:
         translation = self._in_parts(delivery.stored)
+        self._failed_steps.pop(delivery.stored.position, None)
         try:
             edited = partial(self._editing.edited, delivery.stored)
             if translation is None:
                 return await transport.order_keys(await edited(self._outgoing(delivery)))
             parts = (await self._translate_delivery(delivery, translation)).unsent
-            return frozenset().union(*[await transport.order_keys(await edited(part)) for part in parts])
-        except (ValueError, StorageError):  # `_send` fails in the same way, and the document is dead-lettered
+            keys: OrderKeys = frozenset()
+            for part in parts:
+                with suppress(DroppedError):
+                    keys |= await transport.order_keys(await edited(part))
+        except (ValueError, StorageError) as error:  # `_send` fails in the same way
+            if type(error) is StepError:  # except that another call might succeed, and be sent out of order
+                self._failed_steps[delivery.stored.position] = str(error)
             return frozenset()
+        return keys
 
     async def _send(self, delivery: Delivery) -> str | None:
+        if (reason := self._failed_steps.pop(delivery.stored.position, None)) is not None:
+            return reason
         translation = self._in_parts(delivery.stored)
         if translation is None:
             return await self._editing.send(delivery.stored, self._outgoing(delivery))
         try:
             partial_delivery = await self._translate_delivery(delivery, translation)
         except ValueError as error:
-            return str(error)
+            return self._editing.outcome_of(error)
         return await partial_delivery.send(partial(self._editing.send, delivery.stored))
 
     def _in_parts(self, stored: StoredDocument) -> Translation | None:
@@ -199,12 +213,14 @@ class RunningDestination:
         partial_delivery, generation = self._partial.get(stored.position), self._translations.generation
         if partial_delivery is None or partial_delivery.generation != generation:
             chunks = partial(store.spool.chunks, stored.document)
+            translation, edited = await self._editing.parts(stored, translation, chunks)
             parts = await self._translations.written(
                 stored,
                 translation,
                 chunks,
                 needs_topic=self.spec.driver == UPLINK,
                 destination=self.spec.name,
+                edited=edited,
             )
             partial_delivery = (
                 PartialDelivery(parts, may_be_repeated=_may_be_duplicate(delivery), generation=generation)

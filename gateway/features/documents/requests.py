@@ -207,6 +207,8 @@ class DocumentRequests:
                 )
             except ValueError as error:
                 raise DocumentOperationError(f"document {id_text(stored.id)}: {error}") from None
+            finally:
+                previewer.close()
             return DocumentPreview(destinations=previewer.describe(document.type, content, outputs))
 
         preview = await self.operations.with_stored(request.id, compare)

@@ -18,6 +18,7 @@ from gateway.core.errors import LinkError
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.routes import routes_of
 from gateway.features.documents.translation import EDIT_REMOVED, NO_MAP, Translation, map_name, read_head
+from gateway.pipeline.edit.function_steps import CallStep
 from gateway.pipeline.edit.run import Edit, EditOutput, WouldBlockError
 from gateway.pipeline.edit.steps import compile_edit
 
@@ -86,6 +87,7 @@ class RouteEdits:
         accepted: Translation | None = None,
         received_ns: int = 0,
         may_block: bool = True,
+        call: CallStep,
     ) -> Content | None:
         """Return the document as the destination receives it, or None if it is sent unedited.
 
@@ -99,7 +101,7 @@ class RouteEdits:
             return None
         edit = self._compile(edit_id, type_, may_block=may_block)
         content = self._completed(content, source, type_)
-        return edit.apply(content, envelope=fields, received_ns=received_ns, may_block=may_block)
+        return edit.apply(content, envelope=fields, received_ns=received_ns, may_block=may_block, call=call)
 
     def parts(
         self,
@@ -112,6 +114,7 @@ class RouteEdits:
         fields: Mapping[str, str],
         accepted: Translation,
         received_ns: int,
+        call: CallStep,
     ) -> list[EditOutput]:
         """Return the edited input of a map, or the result of `split` or `extract`; otherwise nothing.
 
@@ -124,7 +127,8 @@ class RouteEdits:
         edit = self._compile(edit_id, type_, may_block=True) if edit_id else None
         if edit is None or not (name or edit.has_parts):
             return []
-        return edit.parts(self._completed(content, source, type_), envelope=fields, received_ns=received_ns)
+        content = self._completed(content, source, type_)
+        return edit.parts(content, envelope=fields, received_ns=received_ns, call=call)
 
     def _completed(self, content: Content, source: str, type_: str) -> Content:
         complete = self.completion(source, type_)

@@ -36,6 +36,7 @@ from gateway.features.documents.translation import (
     translate_document,
 )
 from gateway.pipeline.edit.consistency import may_write
+from gateway.pipeline.edit.run import EditOutput
 from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.translate.documents.document import DocumentTranslator
 from gateway.pipeline.translate.documents.document_spec import DocumentSpec
@@ -137,10 +138,12 @@ class DocumentTranslations:
         *,
         needs_topic: bool = True,
         destination: str = "",
+        edited: Mapping[str, Sequence[EditOutput]],
     ) -> dict[int, OutgoingDocument]:
-        """Translate a document and return the parts to send, by key. `destination` selects the edits.
+        """Translate a document and return the parts to send, by key.
 
-        `chunks()` yields the document's content. Raises the same errors as `translation.translate_document`.
+        `chunks()` yields the document's content. `edited` has the results of `RouteEdits.parts`, by entry of
+        the translation. Raises the same errors as `translation.translate_document`.
         """
         if self._worker is None:
             self._worker = Worker("documents-maps")
@@ -152,7 +155,7 @@ class DocumentTranslations:
                 self._translators,
                 chunks,
                 needs_topic=needs_topic,
-                edits=self.edits,
+                edited=edited,
                 contents=self._contents,
                 destination=destination,
             )
@@ -172,7 +175,7 @@ class DocumentTranslations:
         chunks: Callable[[], Iterator[bytes]],
         *,
         needs_topic: bool,
-        edits: RouteEdits,
+        edited: Mapping[str, Sequence[EditOutput]],
         contents: MapContents,
         destination: str,
     ) -> dict[int, OutgoingDocument]:
@@ -181,17 +184,7 @@ class DocumentTranslations:
 
         document, malformed = stored.document, set[str]()
         zone = self._zones.for_source(stored.source)._replace(on_malformed=malformed.add)
-        edit = partial(
-            edits.parts,
-            destination,
-            document.type,
-            Content(document.size_bytes, chunks, document.data),
-            source=stored.source,
-            fields=stored.fields,
-            accepted=translation,
-            received_ns=document.received_ns,
-        )
-        complete = edits.completion(stored.source, document.type)
+        complete = self.edits.completion(stored.source, document.type)
         messages = translate_document(
             document,
             translation,
@@ -199,7 +192,7 @@ class DocumentTranslations:
             load,
             zone,
             needs_topic=needs_topic,
-            edit=edit,
+            edit=lambda entry: edited.get(entry, ()),
             complete=complete,
             on_mapped=partial(self.omitted.count, contents, destination),
             declared=partial(self._declarations.declared, stored, load, destination),
@@ -244,7 +237,7 @@ class DocumentTranslations:
 
 def _may_change_fit(steps: Sequence[EditStep], spec: DocumentSpec) -> bool:
     """Return whether a map may apply to an edited document although it does not apply to the original."""
-    if spec.one_of or (spec.each and any(step.insert for step in steps)):
+    if spec.one_of or (spec.each and any(step.insert or step.python for step in steps)):
         return True
     return any(may_write(step, path) for step in steps for path in dict(spec.when))
 

@@ -32,6 +32,9 @@ class DocumentTrail:
         `part` is its `OutgoingDocument.id`. `sent` is None if it is sent unchanged.
         """
 
+    def note_drop(self, position: Position, destination: str, reason: str) -> None:
+        """Note that a step has dropped a document or a part of it, for the record of the response."""
+
     def note_no_effect(self, position: Position, destination: str, reason: str) -> None:
         """Note why an accepted document changed nothing, for the record of the response."""
 

@@ -137,6 +137,10 @@ class AuditTrail(DocumentTrail):
         elif self._edits:
             self._edits.get((position, destination), {}).pop(part, None)
 
+    def note_drop(self, position: Position, destination: str, reason: str) -> None:
+        """Note a drop, which `note_no_effect` replaces if no part remains. See `DocumentTrail.note_drop`."""
+        self._no_effects[position, destination] = f"a part was left out: {reason}"
+
     def note_no_effect(self, position: Position, destination: str, reason: str) -> None:
         """Note why a document changed nothing. See `DocumentTrail.note_no_effect`."""
         self._no_effects[position, destination] = f"no effect: {reason}"
@@ -146,7 +150,8 @@ class AuditTrail(DocumentTrail):
         action = "delivered" if rejection is None else "refused"
         key = stored.position, destination
         fields: dict[str, Any] = {"did": action, "id": id_text(stored.id), "destination": destination}
-        fields["reason"] = self._no_effects.pop(key, rejection)
+        no_effect = self._no_effects.pop(key, None)
+        fields["reason"] = rejection or no_effect
         if edits := self._edits.pop(key, None):
             parts = list(edits.values())
             fields |= {"label": "edited", **(parts[0] if len(parts) == 1 else {"parts": parts})}

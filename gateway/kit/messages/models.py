@@ -12,6 +12,7 @@ from gateway.config.keys.value_keys import VALUE_KEYS, wide_encoding_problems
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
 from gateway.config.parsing.scalars import choice, format_value
+from gateway.config.plugin_files.names import FunctionName, FunctionRole, PluginFunction
 from gateway.config.site import DeviceSpec
 from gateway.config.tag import Tag
 from gateway.config.values import DURATION_SCHEMA, Text, duration_ns, fault
@@ -107,6 +108,7 @@ class MessageKeys(Model):
         groups={
             "Message format": (
                 "format",
+                "decoder",
                 "columns",
                 "separator",
                 "pattern",
@@ -125,6 +127,11 @@ class MessageKeys(Model):
     format: Format | None = Field(
         None,
         description="Format of the payloads. Default: json, or plain if no tag has `at`.",
+    )
+    decoder: FunctionName | None = Field(
+        None,
+        description="A function of a plug-in file that turns each payload into fields: `lht65.decode`. See "
+        "python.md.",
     )
     columns: list[Text] = Field(
         default_factory=list, description="Names for all columns of a line of text, in order."
@@ -180,12 +187,18 @@ class MessageKeys(Model):
 
     @property
     def payload_format(self) -> str | None:
-        """The format that the device's keys imply, or None if its tags decide."""
-        return TEXT if self.columns or self.pattern is not None else self.format
+        """The format or the decoder that the device's keys imply, or None if its tags decide."""
+        return TEXT if self.columns or self.pattern is not None else self.decoder or self.format
+
+    def plugin_functions(self) -> Iterable[tuple[str, PluginFunction]]:
+        """See `Device.plugin_functions`."""
+        return [("decoder", PluginFunction.parse(FunctionRole.DECODER, self.decoder))] if self.decoder else ()
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        given = [key for key in ("columns", "pattern", "format", "records") if getattr(self, key)]
+        given = [key for key in ("columns", "pattern", "format", "decoder", "records") if getattr(self, key)]
+        if self.format and self.decoder:
+            yield Problem(("decoder",), "both format and decoder", "only one of them")
         if self.payload_format == TEXT and len(given) > 1:
             yield Problem((given[1],), f"both {given[0]} and {given[1]}", "only one of them")
         if len(set(self.columns)) < len(self.columns):

@@ -46,6 +46,24 @@ class PayloadError(GatewayError, ValueError):
     """A payload cannot be decoded. The message has the form "found …, expected …"."""
 
 
+class DecodedPayload(bytes):
+    """A payload with the results of decoders, by name: JSON, or the reason for a failure. See `decoders`."""
+
+    results: Mapping[str, bytes | str]
+
+    @classmethod
+    def of(cls, payload: bytes, decoder: str, result: bytes | str) -> DecodedPayload:
+        """Return a payload with one more result."""
+        decoded = cls(payload)
+        decoded.results = {**results_of(payload), decoder: result}
+        return decoded
+
+
+def results_of(payload: bytes) -> Mapping[str, bytes | str]:
+    """Return the results of the decoders that have received a payload."""
+    return payload.results if isinstance(payload, DecodedPayload) else {}
+
+
 def decode_payload(payload: bytes, payload_format: str = "json") -> Any:
     """Return the content of a payload: text for `plain`, otherwise dicts, lists and scalars.
 
@@ -57,8 +75,8 @@ def decode_payload(payload: bytes, payload_format: str = "json") -> Any:
 
 @cache
 def decoder_for(payload_format: str) -> Callable[[bytes], Any]:
-    """Return `decode_payload` for one format."""
-    decode_any_size = _DECODERS[payload_format]
+    """Return `decode_payload` for one format, or for the name of a decoder in a plug-in file."""
+    decode_any_size = _DECODERS.get(payload_format) or partial(_decoder_result, payload_format)
 
     def decode(payload: bytes) -> Any:
         if len(payload) > PAYLOAD_BYTES_MAX:
@@ -77,6 +95,16 @@ def encode_payload(content: Any, payload_format: str = "json") -> bytes:
     if payload_format == "plain" and isinstance(content, str):
         return content.encode()
     return json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def _decoder_result(name: str, payload: bytes) -> Any:
+    if (result := results_of(payload).get(name)) is None:
+        from gateway.kit.messages.blocking_decoder import decode_blocking
+
+        result = decode_blocking(name, bytes(payload))
+    if isinstance(result, str):
+        raise PayloadError(result)
+    return _json(result)
 
 
 def _json(payload: bytes) -> Any:

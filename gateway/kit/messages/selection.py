@@ -64,7 +64,7 @@ class Splitter(NamedTuple):
 class Selector:
     """Selects the records of one device. Selectors with equal `syntax` decode a payload alike."""
 
-    __slots__ = ("conditions", "format", "paths", "splitter", "syntax")
+    __slots__ = ("conditions", "decoder", "format", "paths", "splitter", "syntax")
 
     def __init__(
         self,
@@ -83,6 +83,7 @@ class Selector:
         where, records = ({}, None) if payload_format == "plain" else (keys.where, keys.records)
         is_plain = self.paths.is_plain and not where and records is None
         self.format: Final = payload_format or keys.payload_format or ("plain" if is_plain else "json")
+        self.decoder: Final = keys.decoder if self.format == keys.decoder else None
         self.syntax: Final = keys.text_fields if self.format == TEXT else self.format
         is_split = records is not None or (bool(where) and keys.where_splits_lists)
         self.splitter: Final = Splitter(
@@ -101,6 +102,8 @@ class Selector:
     def encode(self, content: Any) -> bytes:
         """Return the payload that has this content. Raises ValueError."""
         syntax = self.syntax
+        if self.decoder is not None:
+            raise ValueError("found `decoder`, for which no payload can be generated, expected `format`")
         return encode_payload(content, syntax) if isinstance(syntax, str) else syntax.encode(content)
 
     def matches(self, record: Any, content: Any) -> bool:

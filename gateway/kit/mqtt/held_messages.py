@@ -48,7 +48,7 @@ class HeldMessage(ManualReceipt):
     """A waiting message. As a `Receipt`, it is committed once it is in the file or in the journal."""
 
     def __init__(self, delivery: Delivery, record: bytes, *, is_saved: bool) -> None:
-        self.delivery: Final = delivery
+        self.delivery = delivery
         self.record: Final = record
         super().__init__()
         if is_saved:
@@ -101,7 +101,7 @@ class HeldMessages:
 
     def add(self, delivery: Delivery) -> HeldMessage | None:
         """Hold a message. Return None if there is no room for it."""
-        body = msgspec.msgpack.encode(delivery)
+        body = msgspec.msgpack.encode(msgspec.structs.replace(delivery, payload=bytes(delivery.payload)))
         record = _HEADER.pack(len(body), crc32(body)) + body
         if len(self._messages) >= HELD_MAX or self._size + len(record) > HELD_MAX_BYTES:
             self.dropped += 1

@@ -35,9 +35,9 @@ def misleading_steps(steps: Sequence[EditStep]) -> Iterator[Problem]:
 
 
 def may_write(step: EditStep, path: str) -> bool:
-    """Return whether a step names this field as a target, or one above or below it."""
+    """Return whether a step names this field as a target, or one above or below it, or has a function."""
     names = [*step.targets, *([step.insert.segment.partition("|")[0]] if step.insert else ())]
-    return overlaps(path, names, step)
+    return step.python is not None or overlaps(path, names, step)
 
 
 def overlaps(path: str, names: Sequence[str], step: EditStep) -> bool:

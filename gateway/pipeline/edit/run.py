@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias, cast
 
+from gateway.config.plugin_files.names import PluginFunction
 from gateway.core.documents.document import BinaryKind
 from gateway.core.documents.document_editing import (
     Content,
@@ -20,9 +21,10 @@ from gateway.core.documents.document_editing import (
 )
 from gateway.core.documents.document_envelope import NO_ENVELOPE
 from gateway.core.documents.document_paths import DocumentFilter
-from gateway.core.errors import StorageError
+from gateway.core.errors import LinkError, StorageError
 from gateway.core.matching.pattern import Where
 from gateway.core.poison import isolated
+from gateway.pipeline.edit.function_steps import CallStep, DroppedError, apply_function
 
 _UNDECIDED: Final = (
     "found several values of which only some match, expected all or none, because the step changes every "
@@ -48,8 +50,16 @@ class Run:
     draft: Draft
 
     def __init__(
-        self, envelope: Mapping[str, str], received_ns: int, *, is_segmented: bool, may_block: bool
+        self,
+        envelope: Mapping[str, str],
+        received_ns: int,
+        *,
+        is_segmented: bool,
+        may_block: bool,
+        call: CallStep | None,
     ) -> None:
+        self.call: Final = call
+        self.dropped: DroppedError | None = None  # the last one, if a function has dropped a part
         self.envelope: Final = envelope
         self.received_ns: Final = received_ns
         self.is_segmented: Final = is_segmented
@@ -125,6 +135,7 @@ class Step(NamedTuple):
     conditions: Sequence[Condition]
     actions: Sequence[tuple[str, Action]]  # with a title for errors, such as `set MSH-5`
     appends: bool = False  # each scope completes its new item before the next one appends another
+    function: PluginFunction | None = None  # instead of `actions`
 
 
 class Edit:
@@ -147,11 +158,15 @@ class Edit:
         envelope: Mapping[str, str] = NO_ENVELOPE,
         received_ns: int = 0,
         may_block: bool = True,
+        call: CallStep | None = None,
     ) -> Content:
         """Return the edited document, for an edit without `split` and `extract`. See `parts`."""
         if self.has_parts:
             raise ValueError("edit: it has changed to produce several documents: use `retry`")
-        return self.parts(content, envelope=envelope, received_ns=received_ns, may_block=may_block)[0].content
+        parts = self.parts(
+            content, envelope=envelope, received_ns=received_ns, may_block=may_block, call=call
+        )
+        return parts[0].content
 
     def parts(
         self,
@@ -160,18 +175,24 @@ class Edit:
         envelope: Mapping[str, str] = NO_ENVELOPE,
         received_ns: int = 0,
         may_block: bool = True,
+        call: CallStep | None = None,
     ) -> list[EditOutput]:
         """Return the documents to send, at least one. Raises `StorageError` if `content` does.
 
         `envelope` has the values for conditions on `ENVELOPE_PATHS`. Raises `ValueError` with the step, the
         field and the reason if the edit cannot be applied. Without `may_block`, raises `WouldBlockError`
         instead of searching a long text or parsing a binary document, which may be compressed.
+
+        `call` runs the functions of `python` steps, and they raise as `apply_function` does. A part that one
+        of them drops is left out, unless it is the last.
         """
         if self._is_binary and not may_block:
             raise WouldBlockError
-        with isolated(ValueError, StorageError, OSError, WouldBlockError):
-            run = Run(envelope, received_ns, is_segmented=self._is_segmented, may_block=may_block)
+        with isolated(ValueError, StorageError, OSError, LinkError, WouldBlockError):
+            run = Run(envelope, received_ns, is_segmented=self._is_segmented, may_block=may_block, call=call)
             parts = self._apply(EditOutput(content), 0, run)
+        if not parts and run.dropped is not None:
+            raise run.dropped
         if not parts:
             raise ValueError(
                 f"edit step {len(self._steps)} (extract): found no file, expected at least one: limit the "
@@ -188,14 +209,33 @@ class Edit:
         for number, step in enumerate(self._steps[start:], start + 1):
             if step.envelope is None or step.envelope.matches(run.envelope):
                 _apply_step(step, number, run)
+                if step.function is not None and run.selected:
+                    return self._call(step.function, part, number, run)
             if parts := [EditOutput(content, digest_of(content)) for content in run.split]:
                 return [result for split in parts for result in self._apply(split, number, run)]
         if self._extracts:
             return [EditOutput(Content.of(file.data), suffix=file.suffix) for file in run.files]
+        return [EditOutput(_finish(run), part.key)]
+
+    def _call(self, function: PluginFunction, part: EditOutput, number: int, run: Run) -> list[EditOutput]:
+        """Apply the step with this number, whose conditions hold, and the later ones."""
+        if not run.may_block:
+            raise WouldBlockError
+        if run.call is None:
+            raise ValueError(f"edit step {number} ({function}): only a route can call a function")
         try:
-            return [EditOutput(run.draft.finish(), part.key)]
-        except ValueError as error:
-            raise ValueError(f"edit: {error}") from None
+            content = apply_function(function, _finish(run), run.call, number=number)
+        except DroppedError as dropped:
+            run.dropped = dropped
+            return []
+        return self._apply(part._replace(content=content), number, run)
+
+
+def _finish(run: Run) -> Content:
+    try:
+        return run.draft.finish()
+    except ValueError as error:
+        raise ValueError(f"edit: {error}") from None
 
 
 def digest_of(content: Content) -> str:

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 from gateway.config.document_edits import SEGMENT_ACTIONS, EditStep, LookupTables, Replacement
+from gateway.core.documents.document import BinaryKind
 from gateway.core.documents.document_editing import (
     ConditionCheckingKind,
     CopyCheckingKind,
@@ -109,9 +110,12 @@ class _StepCompiler:
         if (key := step.actions[0]) in SEGMENT_ACTIONS:
             with self._reporting(key):
                 compiled += self._segment_actions(key)
+        document_kind: object = self._kind
+        if step.python and isinstance(document_kind, BinaryKind):
+            self.problems.append(Problem((self._index, "python"), "python", "it only for text documents"))
         appends = any("[+]" in name for name in step.targets)
         conditions = list(map(self._widened, self._conditions.values()))
-        return Step(step.each, each, envelope, conditions, compiled, appends)
+        return Step(step.each, each, envelope, conditions, compiled, appends, step.function)
 
     def _widened(self, condition: Condition) -> Condition:
         kind: object = self._kind

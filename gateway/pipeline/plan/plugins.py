@@ -65,6 +65,8 @@ def driver_error(kind: str) -> str:
         for part in (plugin.models, plugin.client):
             if load_guarded(origin, part) is None:
                 return f"{origin} has no {part.__name__}()"
+        if (models := plugin.models()) is not None and not models.tag.has_value_type():
+            return f"{origin} has no value_type() in its tag model {models.tag.__name__}"
     except PluginError as error:
         return str(error)
     return ""

@@ -180,6 +180,7 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
         "snmp": {"link.host": "127.0.0.1:11"},
         "text": {"link.host": "127.0.0.1:12", "request": r"SI\r\n"},
         "memory": {},
+        "python": {"link.plugin": "climate"},
         "rtos": {"link.host": "127.0.0.1:5"},
         "sparkplug": {"link.url": "mqtt://127.0.0.1:7", "group": "north", "node": "edge"},
     }

@@ -1,45 +1,21 @@
 """Polling, against a scripted server."""
 
 import asyncio
-import contextlib
 import gzip
-import json
 
 import pytest
 
-from driver_conformance import listen
 from gateway.aio.http.client_session import ClientSession
 from gateway.core import quality as q
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.advice.security_warnings import security_warnings
 from gateway.pipeline.plan.compiled import compile_site
 from tests.drivers.http.http_rig import TOKEN, WEBHOOK, in_virtual_time, load_site, reasons, running
+from tests.drivers.http.scripted_server import response, server
 from tests.support.declared_limits import reaches
 
 LOST, MISSING = (None, q.BAD | q.COMM_LOST), (None, q.BAD | q.NO_SUCH_ADDRESS)
 TAGS = {"tags": {"v": {"at": "v"}}}
-
-
-def response(content, status=200, headers=""):
-    body = content if isinstance(content, bytes) else json.dumps(content).encode()
-    return f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body
-
-
-@contextlib.asynccontextmanager
-async def server(responses):
-    """Yield a URL and the heads of the requests. Paths that are not in `responses` never respond."""
-    heads = []
-
-    async def serve(reader, writer):
-        while True:
-            heads.append((await reader.readuntil(b"\r\n\r\n")).decode())
-            path = heads[-1].split()[1].partition("?")[0]
-            if path == "/late":
-                await asyncio.sleep(4)
-            writer.write(responses.get(path, b""))
-
-    async with contextlib.AsyncExitStack() as stack:
-        yield f"http://127.0.0.1:{await listen(stack, serve)}", heads
 
 
 def test_devices_share_a_request_and_select_their_records(tmp_path):

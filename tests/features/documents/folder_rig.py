@@ -36,13 +36,14 @@ class FolderRig:
         )  # fmt: skip
         self.source = "ward"
         self.destination = {"driver": "folder", "path": str(folder / "out")}
+        self.others = {}  # further destinations
 
     def spec(self, routes, **options):
         for name in ("in", "out"):
             (self.folder / name).mkdir(exist_ok=True)
         section = {
             "sources": {self.source: {"driver": "folder", "path": str(self.folder / "in"), "type": "hl7v2"}},
-            "destinations": {"lab": self.destination},
+            "destinations": {"lab": self.destination, **self.others},
             "routes": routes,
         }
         file = self.folder / "gateway.yaml"

@@ -207,7 +207,7 @@ def test_large_document_is_sent_in_chunks_alongside_the_map_output() -> None:
     async def main() -> dict[int, OutgoingDocument]:
         try:
             return await translations.written(
-                stored, Translation(maps=(NO_MAP, "m"), parts=(1, 2)), lambda: iter(chunks)
+                stored, Translation(maps=(NO_MAP, "m"), parts=(1, 2)), lambda: iter(chunks), edited={}
             )
         finally:
             translations.close()

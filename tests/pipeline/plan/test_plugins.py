@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from drivers.kinds import SHIPPED_DRIVERS
@@ -76,7 +77,12 @@ class Empty(NoClient):
         return lambda link, devices, scans: 5
 
 
-FAILING, EMPTY = Failing(), Empty()
+class Untyped(Empty):
+    def models(self) -> object:
+        return msgspec.structs.replace(super().models(), tag=Tag)
+
+
+FAILING, EMPTY, UNTYPED = Failing(), Empty(), Untyped()
 NO_CLIENT, OLD, CRASHING, NO_PLUGIN = NoClient(), Old(), Crashing(), 5
 
 
@@ -84,6 +90,7 @@ NO_CLIENT, OLD, CRASHING, NO_PLUGIN = NoClient(), Old(), Crashing(), 5
     ("name", "reason"),
     [
         ("NO_CLIENT", "has no client()"),
+        ("UNTYPED", "has no value_type() in its tag model Tag"),
         ("OLD", "is for version 0 of the driver contract, expected 1: install a version that is compatible"),
         ("CRASHING", "failed to load: OSError: libfoo.so.3 is not there"),
         ("NO_PLUGIN", "has int as its plugin, expected a DriverPlugin"),

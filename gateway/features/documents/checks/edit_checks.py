@@ -11,6 +11,7 @@ from typing import Final
 
 from gateway.config.document_edits import Lookup, LookupTables, TableColumns
 from gateway.config.document_models import ANY_FILE, DocumentRoute, DocumentsSpec
+from gateway.config.faults import locate
 from gateway.config.parsing.tree import Mapping, Node, Scalar, Sequence
 from gateway.config.referenced_files import Connection, ReferencedFile
 from gateway.config.resolve.reading import SectionReader
@@ -92,6 +93,11 @@ def check_edits(reading: SectionReader, spec: DocumentsSpec) -> None:
                 reading.host.kinds.document_types.get(name) for name in route.carried_types(spec.sources)
             ]
             for index, step in enumerate(route.edit):
+                if step.function is not None:
+                    position = locate(
+                        reading.node, ("routes", number, "edit", index, "python"), reading.place
+                    )
+                    reading.faults.plugin_functions.append((position, step.function))
                 for item in step_warnings(step, kinds, spec.tables):
                     reading.warning(("routes", number, "edit", index, *item.path), item.found, item.expected)
             _warn_of_discarded_fields(reading, spec, number)

@@ -16,6 +16,7 @@ from gateway.features.documents.api import EditPreview, FieldChange
 from gateway.terminal.json_output import emit, fields_of, is_json
 from gateway.terminal.text import echo
 
+_FAILURES: Final = {"failed": "be dead-lettered", "dropped": "not be sent", "waiting": "wait"}
 _SUMMARIES: Final = {
     "unchanged": "the edit changes nothing",
     "original": "no edit, the original is sent",
@@ -82,7 +83,7 @@ def preview_file(
 def _save_all(documents: Sequence[Content], path: Path) -> None:
     """Write a document to `path`, or several to numbered files beside it."""
     if not documents:
-        raise GatewayError(f"{path}: not written, because the destination receives only the output of a map")
+        raise GatewayError(f"{path}: not written, because the destination gets nothing, or a map's output")
     for number, content in enumerate(documents, 1):
         _save(content, path.with_stem(f"{path.stem}-{number}") if len(documents) > 1 else path)
 
@@ -111,12 +112,12 @@ def print_previews(title: str, previews: Sequence[EditPreview], destination: str
         emit(fields_of(preview, document=title), f"{title} to {target}: {_summary(preview)}")
         for line in () if is_json() else change_lines(preview.changes, preview.left_out):
             click.echo(line)
-    return bool(previews) and all(preview.outcome != "failed" for preview in previews)
+    return bool(previews) and all(preview.outcome not in {"failed", "waiting"} for preview in previews)
 
 
 def _summary(preview: EditPreview) -> str:
-    if preview.outcome == "failed":
-        return f"would be dead-lettered: {preview.reason}"
+    if preview.outcome in _FAILURES:
+        return f"would {_FAILURES[preview.outcome]}: {preview.reason}"
     parts = [_SUMMARIES[preview.outcome]] if preview.outcome in _SUMMARIES else []
     if preview.reason:
         parts.append(f"the edit applies, but {preview.reason}")

@@ -16,7 +16,7 @@ from gateway.features.documents.cli import missed, repair
 from gateway.features.documents.cli.client import content, list_lines, queues, request_action, send_request
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.json_output import json_option
-from gateway.terminal.parameters import config_option, configuration
+from gateway.terminal.parameters import config_option, configuration, plugins_option
 from gateway.terminal.text import echo, table, write_lines
 
 if TYPE_CHECKING:
@@ -151,6 +151,7 @@ def show(id_: str, why: str, by: str, directory: Path | None) -> None:
     help="Save the edited FILE. Needs --for.",
 )
 @_operator_options
+@plugins_option
 @json_option
 def preview(
     document: str, destination: str | None, why: str, by: str, directory: Path | None, **options: Any

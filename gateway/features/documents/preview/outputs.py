@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -23,6 +23,7 @@ from gateway.features.documents.route_edits import RouteEdits
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.routes import Routes, routes_of
 from gateway.features.documents.translation import map_name, read_head
+from gateway.pipeline.edit.function_steps import DroppedError, StepError, StepProcesses
 from gateway.pipeline.edit.run import EditOutput, digest_of
 
 # Limit (Documents): Changed fields that the preview of an edit shows for one destination.
@@ -36,7 +37,8 @@ class Output(NamedTuple):
 
     content: Content | None = None  # None if the edit fails, or if only parts or the output of maps are sent
     is_edited: bool = False
-    error: str = ""  # why the document would be dead-lettered
+    error: str = ""  # why the document would not be sent
+    failure: Literal["failed", "dropped", "waiting"] = "failed"  # with `error`
     maps: tuple[str, ...] = ()
     routes: tuple[int, ...] = ()  # indexes of the matching routes that have an edit
     parts: tuple[tuple[str, EditOutput], ...] = ()  # see `RouteEdits.parts`; each with the map that reads it
@@ -59,6 +61,11 @@ class Previewer:
         self._edits: Final = RouteEdits(section, types)
         self._maps: Final = DocumentTranslations(types)
         self._maps.use(section, None)
+        self._steps: Final = StepProcesses()
+
+    def close(self) -> None:
+        """End the processes of `python` steps. Otherwise they end with this object."""
+        self._steps.close()
 
     def kind_of(self, source: str) -> DocumentKind | None:
         """Return the parser for the documents of a source, if they have one."""
@@ -98,6 +105,7 @@ class Previewer:
                 "fields": fields,
                 "accepted": translation,
                 "received_ns": received_ns or time.time_ns(),
+                "call": partial(self._steps.call, type_),
             }
             try:
                 parts = tuple(
@@ -110,7 +118,13 @@ class Previewer:
                 elif translation.is_edited:
                     output = output._replace(content=self._edits.edited(name, type_, content, **arguments))
                 output = output._replace(parts=parts)
-            except (ValueError, LinkError) as error:
+            except DroppedError as error:
+                output = output._replace(content=None, error=error.full_reason, failure="dropped")
+            except StepError as error:
+                output = output._replace(content=None, error=error.full_reason)
+            except LinkError as error:
+                output = output._replace(content=None, error=str(error), failure="waiting")
+            except ValueError as error:
                 output = output._replace(content=None, error=str(error))
             outputs[name] = output
         return outputs
@@ -143,7 +157,7 @@ class Previewer:
         for name, output in outputs.items():
             preview = EditPreview(destination=name, outcome="edited", maps=output.maps)
             if output.error:
-                preview = msgspec.structs.replace(preview, outcome="failed", reason=output.error)
+                preview = msgspec.structs.replace(preview, outcome=output.failure, reason=output.error)
             elif output.content is None or not output.is_edited:
                 preview = msgspec.structs.replace(preview, outcome="original" if output.content else "mapped")
             else:

@@ -86,6 +86,10 @@ class ReportingDestination:
             report.has_effect = True
         return rejection
 
+    def report_no_effect(self, reason: str) -> None:
+        """Record why a part is not passed to the driver at all."""
+        _REPORT.get().no_effect_reason = reason
+
     def close(self) -> None:
         """Close the driver."""
         self._transport.close()

@@ -113,7 +113,8 @@ class RepairRequests:
                 self._indexer.submit(self._register.flush, done=lambda _: None, failed=_warn_register)
             if gaps != pruned:
                 pruned = gaps
-                self._indexer.submit(partial(self._index.prune, gaps), done=lambda _: None, failed=_warn)
+                for part in (self._index, self._store.step_results):
+                    self._indexer.submit(partial(part.prune, gaps), done=lambda _: None, failed=_warn)
                 self._indexer.submit(
                     partial(self._register.prune, gaps), done=lambda _: None, failed=_warn_register
                 )
@@ -316,7 +317,7 @@ def _undoes(newer: str, name: str) -> str:
 
 
 def _warn(error: BaseException) -> None:
-    _log.warning("cannot remove deleted documents from the search index", extra={"reason": str(error)})
+    _log.warning("cannot remove deleted documents from an index", extra={"reason": str(error)})
 
 
 def _warn_register(error: BaseException) -> None:

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from gateway.aio.plugin_calls.protocol import CallOutcome, Reply
+from gateway.config.plugin_files.names import PluginFunction
 from gateway.core.documents.document_editing import Content
 from gateway.features.documents.records import StoredDocument
 from gateway.features.documents.resending.routing import ResendRules
@@ -46,6 +48,7 @@ class EditedDocuments:
                     fields=stored.fields,
                     accepted=translation,
                     received_ns=document.received_ns,
+                    call=partial(self._stored_reply, stored),
                 )
                 if content is not None:
                     yield content
@@ -75,7 +78,13 @@ class EditedDocuments:
             fields=stored.fields,
             accepted=translation,
             received_ns=stored.document.received_ns,
+            call=partial(self._stored_reply, stored),
         )
+
+    def _stored_reply(self, stored: StoredDocument, function: PluginFunction, data: bytes) -> Reply:
+        """Implement `CallStep` without calling the function, which may have effects or hang."""
+        result = self._store.step_results.find(stored, self._name, function, data)
+        return Reply(CallOutcome.RETURNED, data) if result is None else result[1]
 
     def _content(self, stored: StoredDocument) -> Content:
         document = stored.document

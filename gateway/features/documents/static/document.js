@@ -42,6 +42,7 @@ function parts(content) {
   return nodes;
 }
 
+const FAILURES = { failed: "be dead-lettered", dropped: "not be sent", waiting: "wait" };
 const SUMMARIES = {
   unchanged: "The edit changes nothing in this document.",
   original: "Its route has no edit: it receives the original.",
@@ -49,7 +50,7 @@ const SUMMARIES = {
 
 function edits({ destination, outcome, reason, maps, changes, left_out: leftOut, part: title }) {
   const nodes = [element("h3", {}, `To ${destination}${title ? `, ${title}` : ""}`)];
-  if (outcome === "failed") return [...nodes, element("p", { className: "notice bad" }, richText(`The document would be dead-lettered: ${reason}`))];
+  if (FAILURES[outcome]) return [...nodes, element("p", { className: `notice ${outcome === "failed" ? "bad" : "uncertain"}` }, richText(`The document would ${FAILURES[outcome]}: ${reason}`))];
   if (SUMMARIES[outcome]) nodes.push(element("p", { className: "hint" }, SUMMARIES[outcome]));
   if (reason) nodes.push(element("p", { className: "notice uncertain" }, `The edit applies, but ${reason}`));
   nodes.push(...changeTable(changes, leftOut));

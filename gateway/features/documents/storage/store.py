@@ -57,6 +57,7 @@ from gateway.features.documents.storage.queue_set import UNLIMITED, Destination,
 from gateway.features.documents.storage.references import References
 from gateway.features.documents.storage.repetitions import Repetitions
 from gateway.features.documents.storage.spool import Spool
+from gateway.features.documents.storage.step_results import StepResults
 from gateway.features.documents.storage.store_state import StoreState
 from gateway.features.documents.storage.unfinished import UnfinishedReplays
 from gateway.features.documents.translation import Translation
@@ -110,6 +111,7 @@ class DocumentStore:
         self.settings = settings or DocumentSettings()
         self.directory: Final = journal / DOCUMENTS
         self.spool: Final = Spool(self.directory / SPOOL, filesystem)
+        self.step_results: Final = StepResults(self.directory)
         self.references: Final = References(self.directory / REFERENCES, filesystem)
         self.unfinished: Final = UnfinishedReplays(self.directory / REPLAYS, filesystem)
         # called with each new record and its queues, before it is committed
@@ -229,6 +231,7 @@ class DocumentStore:
         """Flush everything to disk and close the store. Blocks. Raises `StorageFull` or `StorageError`."""
         for queue in self.queues.values():
             queue.close()
+        self.step_results.close()
         try:
             if self.journal.epoch and self.journal.failure is None:
                 self._cleaner.close()

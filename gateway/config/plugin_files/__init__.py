@@ -1,0 +1,1 @@
+"""Plug-in files: how a configuration names their functions (`names`), and what they declare."""
