@@ -15,9 +15,7 @@ from tests.support.source_files import ROOT, python_files, text_of
 
 KINDS = ("driver", "uplink", "feature")
 PINNED = Path(__file__).with_name("exports.txt").read_text().split()
-PUBLIC_IMPORT = re.compile(
-    r"(?:from|import) gateway\.kit(?:\.| import )(?:driver|uplink|feature)\b"
-)
+PUBLIC_IMPORT = re.compile(r"(?:from|import) gateway\.kit(?:\.| import )(?:driver|uplink|feature)\b")
 
 
 @pytest.mark.parametrize("kind", KINDS)

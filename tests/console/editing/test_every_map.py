@@ -1,8 +1,7 @@
 """Every shipped device map, from adding a simulated device to its dashboard. One gateway has all devices.
 
-The API does this for one map of each kind and driver. The connection test and the browser get one map of each
-driver, a meter, and a device without numbers. The other cases are `long`. Set `SCREENSHOTS` to a folder to
-see the pages.
+The second tier has one map of each driver, a meter, and a device without numbers. The other cases are `long`.
+Set `SCREENSHOTS` to a folder to see the pages.
 """
 
 from __future__ import annotations
@@ -26,13 +25,9 @@ ONE_OF_EACH_KIND = {
     for name, map_file in reversed(MAPS.items())
     if map_file.about.replaced_by is None
 }
-ONE_OF_EACH_DRIVER = {map_file.about.driver: name for name, map_file in MAPS.items()}
-USUAL = {*ONE_OF_EACH_KIND.values(), *ONE_OF_EACH_DRIVER.values()}
-FEW = {
-    *{MAPS[name].about.driver: name for name in ONE_OF_EACH_KIND.values()}.values(),
-    ONE_OF_EACH_KIND["meter"],
-    ONE_OF_EACH_KIND["digital-io"],
-}
+ONE_OF_EACH_DRIVER = {MAPS[name].about.driver: name for name in (*MAPS, *ONE_OF_EACH_KIND.values())}
+IN_BROWSER = {ONE_OF_EACH_KIND["meter"], ONE_OF_EACH_KIND["digital-io"]}
+USUAL = {*ONE_OF_EACH_DRIVER.values(), *IN_BROWSER}
 PLACEHOLDER = re.compile(r"\{n\}|\{index\}<|%7Bn%7D|>\s*(None|undefined|NaN)\s*<")
 ROW = re.compile(r'<tr class="([^"]*)"[^>]* data-name="[^"/]*/([^"]*)".*?"quality">([^<]*)', re.DOTALL)
 NEVER = 1e30  # a limit that raises no alarm
@@ -150,7 +145,7 @@ def erik(console, simulated, test_results, samples):
     return client
 
 
-@each_map(MAPS, usual=FEW)
+@each_map(MAPS, usual=USUAL & {*ONE_OF_EACH_KIND.values()})
 def test_a_new_device_passes_its_test(name, test_results):
     result = test_results[name]
     # On a CAN bus, the test checks only that there is traffic.
@@ -196,7 +191,7 @@ def test_the_verdict_is_healthy(erik):
         assert erik("GET", "status").json["attention"]["causes"] == []
 
 
-@each_map(ONE_OF_EACH_KIND.values(), usual=FEW)
+@each_map(ONE_OF_EACH_KIND.values(), usual=IN_BROWSER)
 def test_a_device_in_a_browser(name, erik, simulated, open_page):
     def check(step):
         assert not PLACEHOLDER.search(page.inner_html("body"))

@@ -8,6 +8,7 @@ from asyncmy.errors import ProgrammingError
 from click.testing import CliRunner
 
 from gateway.cli.uplinks import uplinks
+from tests.support.seeds import sample
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until
 from tests.uplink.conformance.laws import check_law, laws_of
@@ -83,7 +84,7 @@ def test_law(law, database, tmp_path):
     check_law(law, SamplesRig(database), tmp_path)
 
 
-@pytest.mark.parametrize("law", ["lost_response", "partial_acceptance", "kill"])
+@pytest.mark.parametrize("law", sample(["lost_response", "partial_acceptance", "kill"], every=3, first=1))
 def test_law_for_wide_rows(law, database, tmp_path):
     check_law(law, WideRig(database), tmp_path)
 

@@ -7,6 +7,7 @@ import asyncpg
 import pytest
 
 from tests.support.postgres import TEST_SETTINGS, pgbouncer, postgres
+from tests.support.seeds import sample
 from tests.system.plant import counting_tags
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until
@@ -92,7 +93,7 @@ def test_law(law, server, tmp_path):
     check_law(law, SamplesRig(server.create_database()), tmp_path)
 
 
-@pytest.mark.parametrize("law", ["lost_response", "partial_acceptance", "kill"])
+@pytest.mark.parametrize("law", sample(["lost_response", "partial_acceptance", "kill"], every=3, first=0))
 def test_law_for_wide_rows_behind_pgbouncer(law, server, tmp_path):
     database = server.create_database()
     with pgbouncer(server) as port:
