@@ -64,12 +64,14 @@ def run(config: Path, state: Path | None, log_level: str, *, with_console: bool)
     from gateway.aio.host.logs import set_up_logs
     from gateway.aio.host.loop import run as run_loop
     from gateway.aio.host.memory import share_heap
+    from gateway.aio.host.open_files import raise_open_files_limit
     from gateway.cli.site_state import announce_state, record_state
     from gateway.core.formats import GATEWAY
     from gateway.disk.format_marks import check_part
     from gateway.pipeline.plan.plugins import missing_drivers
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
 
+    raise_open_files_limit()
     share_heap()  # before the first thread starts
     set_up_logs(level=log_level.upper())
     # the watchdog kills the process with SIGABRT: the log then shows each thread's traceback

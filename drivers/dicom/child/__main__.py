@@ -6,7 +6,6 @@ import contextlib
 import gc
 import logging
 import os
-import resource
 import socket
 import sys
 import threading
@@ -15,6 +14,7 @@ from typing import Final
 
 from drivers.dicom.child.channel import Channel
 from drivers.dicom.child.libraries import configure_libraries
+from gateway.aio.host.open_files import raise_open_files_limit
 
 SWITCH_INTERVAL_S: Final = 0.0005  # how long a computing thread delays each I/O call of another endpoint
 
@@ -26,8 +26,7 @@ def main() -> None:
     warnings.simplefilter("ignore")
     threading.excepthook = report_thread_error
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # all endpoints share this limit
+    raise_open_files_limit()  # all endpoints share this limit
     configure_libraries()
     from drivers.dicom.child.endpoint import run_endpoint
 

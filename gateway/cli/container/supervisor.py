@@ -22,6 +22,7 @@ from typing import Final
 
 from gateway.aio.control_socket import bind_socket
 from gateway.aio.host.children import spawn_detached
+from gateway.aio.host.open_files import raise_open_files_limit
 from gateway.cli.container.liveness import WATCHDOG_S, Liveness
 from gateway.cli.container.sidecars import Sidecar, feature_sidecars, gateway_command
 from gateway.cli.container.volume import Volume
@@ -31,7 +32,6 @@ _log = logging.getLogger("gateway.container")
 TICK_S: Final = 1.0
 STOP_TIMEOUT_S: Final = 15.0  # same as `TimeoutStopSec` in the unit files
 RESTART_DELAY_S: Final = 2.0  # same as `RestartSec`
-_OPEN_FILES: Final = 65536  # same as `LimitNOFILE`
 _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SCM_CREDENTIALS: pid, uid, gid
 _STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
@@ -197,8 +197,7 @@ def supervise(volume: Volume, *, listen: str, log_level: str) -> int:
 
 
 def _set_resource_limits() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(_OPEN_FILES, hard)), hard))
+    raise_open_files_limit()
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # a core file would contain secrets and fill the volume
 
 

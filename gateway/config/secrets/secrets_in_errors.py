@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.kinds import Kinds
+from gateway.config.parsing.reader import FILE_BYTES_MAX
 from gateway.config.parsing.scalars import clip
 from gateway.config.secrets.hidden_secrets import STARS, replace_spans, web_paths
 from gateway.config.secrets.inline_secrets import find_secrets
@@ -27,9 +28,12 @@ def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: 
     @cache
     def secrets_of(file: str) -> list[tuple[range, str]] | None:
         try:
-            text = read(Path(file)).decode(errors="replace")
+            data = read(Path(file))
         except (OSError, ValueError):  # a pipe, for example
             return None
+        if len(data) > FILE_BYTES_MAX:  # it was not parsed, so no error quotes it
+            return []
+        text = data.decode(errors="replace")
         file_secrets: list[tuple[range, str]] = []
         line, position = 1, 0
         for secret in find_secrets(text, kinds):

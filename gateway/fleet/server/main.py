@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import gc
-import resource
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import NoReturn
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.host.open_files import raise_open_files_limit
 from gateway.aio.host.process import on_stop_signal, run_process
 from gateway.fleet.locations import Locations
-
-DESCRIPTORS: Final = 16_384  # two per connection: its socket and the file that it downloads
 
 
 def serve_fleet(state: Path) -> NoReturn:
     """Serve until SIGTERM or SIGINT, then exit. Raises `FleetError`."""
     from gateway.fleet.server.process import ServerProcess
 
-    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft_limit < DESCRIPTORS:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(DESCRIPTORS, hard_limit), hard_limit))
+    raise_open_files_limit()  # a connection has its socket and the file that it downloads
     gc.freeze()
 
     async def serve() -> None:

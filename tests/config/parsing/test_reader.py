@@ -194,3 +194,10 @@ def test_any_tree_gives_a_site_or_errors(
     report = check(path, kinds())
     assert (report.site is None) == bool(report.errors)
     assert all(is_error_line(line) for line in (*report.errors, *report.warnings))
+
+
+def test_a_file_above_the_limit_is_not_searched_for_secrets(tmp_path, monkeypatch) -> None:
+    monkeypatch.delattr("gateway.config.secrets.secrets_in_errors.find_secrets")
+    (tmp_path / "gateway.yaml").write_bytes(b"#" * (FILE_BYTES_MAX + 1))
+    (error,) = check(tmp_path, kinds()).errors
+    assert error.endswith(f"expected at most {FILE_BYTES_MAX}")
