@@ -132,7 +132,8 @@ class Firmware:
     def unsupported_control_error(self, kind: str, figure: str, *, of: str) -> NotSupportedOnPlatformError:
         """Return the error for a write that the firmware does not support. `of` is the tag's address."""
         if self.has_agent:
-            remedy = f'Remove `write` from the tag "{of}", or implement it in the agent\'s port'
+            place = "the firmware" if kind == "interrupt" else "the agent's port"
+            remedy = f'Remove `write` from the tag "{of}", or implement it in {place}'
         else:
             remedy = _AGENT
         return self._error(_CONTROLS[kind, figure], remedy)

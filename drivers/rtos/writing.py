@@ -221,7 +221,12 @@ class BoardWriter:
         if address.kind == "task":
             numbers = {task.name: task.number for task in await self._agent.tasks()}
         elif address.kind == "interrupt":
-            numbers = {interrupt.name: interrupt.number for interrupt in await self._agent.interrupts()}
+            try:
+                numbers = {interrupt.name: interrupt.number for interrupt in await self._agent.interrupts()}
+            except BoardRejectedError as error:
+                if error.is_not_supported:
+                    raise self._not_supported(address) from error
+                raise
         else:
             numbers = {job.name: number for number, job in enumerate(await self._agent.jobs())}
         if not numbers:

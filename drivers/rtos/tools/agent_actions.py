@@ -76,7 +76,8 @@ async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
         )
         for pool in _emitted("pool", await agent.pools())
     ]
-    return table([("memory", "free", "size", "lowest free", "largest free block"), *heaps, *pools])
+    header = ("memory", "free", "size", "lowest free", "largest free block")
+    return _table_if_supported("heaps or pools", header, [*heaps, *pools])
 
 
 async def _interrupts(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
@@ -90,7 +91,7 @@ async def _interrupts(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]
         )
         for interrupt in _emitted("interrupt", await agent.interrupts())
     ]
-    return table([("interrupt", "name", "count", "longest ms", "masked"), *rows])
+    return _table_if_supported("interrupts", ("interrupt", "name", "count", "longest ms", "masked"), rows)
 
 
 async def _timers(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
@@ -102,7 +103,7 @@ async def _timers(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
         )
         for timer in _emitted("timer", await agent.timers())
     ]
-    return table([("timer", "period ms", "remaining ms"), *rows])
+    return _table_if_supported("timers", ("timer", "period ms", "remaining ms"), rows)
 
 
 async def _jobs(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
@@ -177,6 +178,15 @@ def _describe_event(event: BoardEvent, jobs: Sequence[str], locks: Sequence[str]
     if event.kind == "priority inversion":
         return f"{_lookup_name(locks, event.which)}, held by task #{event.value}"
     return f"change to #{event.value} reverted"
+
+
+def _table_if_supported(
+    subject: str, header: tuple[str, ...], rows: Sequence[tuple[str, ...]]
+) -> Iterable[str]:
+    """Return a table of system objects. Without rows, it would wrongly say that the board has none."""
+    if not rows:
+        raise GatewayError(f"not supported: the firmware does not report its {subject}")
+    return table([header, *rows])
 
 
 def _emitted(kind: str, items: Sequence[S]) -> Sequence[S]:

@@ -16,6 +16,7 @@ from gateway.terminal.json_output import emit
 from gateway.terminal.text import table
 
 ECHOES: Final = 50
+_MISSING: Final = "missing in the firmware"
 
 
 async def selftest(board: Board) -> Iterable[str]:
@@ -61,7 +62,7 @@ async def selftest(board: Board) -> Iterable[str]:
 
 def _describe_rejection(error: NoAgentError | BoardRejectedError) -> str:
     if isinstance(error, NoAgentError) or error.is_not_supported:
-        return "missing in the firmware"
+        return _MISSING
     if error.code == ACCESS_DENIED:
         return "locked: requires the board's key (--key FILE)"
     return f"BROKEN: {error}"
@@ -88,5 +89,5 @@ async def _echo(board: Board) -> str:
 
 def _describe_result(result: object) -> str:
     if isinstance(result, Sized) and not isinstance(result, str):
-        return f"works: {len(result)}"
+        return f"works: {len(result)}" if len(result) else _MISSING
     return f"works: {result}" if isinstance(result, int) else "works"

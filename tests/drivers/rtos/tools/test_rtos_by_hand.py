@@ -2,6 +2,7 @@
 
 import pytest
 from click.testing import CliRunner
+from msgspec.structs import replace
 
 from drivers.rtos.tools import actions
 from drivers.rtos.tools.agent_actions import AGENT_ACTIONS
@@ -12,6 +13,7 @@ from firmware_bridge.agent_client import GROUP
 from firmware_bridge.images import read_slots
 from firmware_bridge.mcuboot import read_image
 from firmware_bridge.simulation.board import SimulatedBoard
+from firmware_bridge.simulation.firmware import BOILER
 from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_rig import signed_image
 from tests.firmware_bridge.board_rig import run_with_board, simulated_board
@@ -41,6 +43,19 @@ def test_all_agent_listings_are_shown():
             assert expected in normalise_output(await run_action(agent, ())), action
 
     run_with_board(work)
+
+
+def test_interrupts_and_memory_that_are_not_reported_are_not_shown_as_none():
+    """Earlier agents respond with an empty list of interrupts, as this board does."""
+    firmware = replace(BOILER, interrupts=(), heaps=(), pools=())
+
+    async def work(board, agent):
+        for action in ("interrupts", "memory"):
+            with pytest.raises(GatewayError, match="not supported: the firmware does not report its "):
+                await AGENT_ACTIONS[action][0](agent, ())
+        assert "interrupts missing in the firmware" in normalise_output(await selftest(board))
+
+    run_with_board(work, SimulatedBoard(firmware, random_bytes=bytes))
 
 
 def test_events_are_shown_with_names_and_durations():
