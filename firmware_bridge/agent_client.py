@@ -262,7 +262,10 @@ class AgentClient:
         ]
 
     async def interrupts(self) -> list[Interrupt]:
-        """Return the interrupts with their counts and longest durations."""
+        """Return the interrupts with their counts and longest durations.
+
+        Firmware that declares none rejects this as not supported, or returns none if its agent is older.
+        """
         return [
             Interrupt(
                 number=number,

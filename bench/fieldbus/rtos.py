@@ -104,6 +104,7 @@ def measure_agent(folder: Path, plan: Plan) -> Figures:
     }
     figures.lines += [
         f"flash memory {flash:,} bytes, RAM {size.memory:,} bytes",
+        f"more flash memory for interrupts {size.flash_for_interrupts:,}, updates {size.flash_for_updates:,}",
         f"deadlines missed: {without_requests} without requests, {with_requests} with ten per second",
     ]
     return figures

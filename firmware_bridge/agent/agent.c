@@ -2,9 +2,8 @@
 
 #include <string.h>
 
-enum { READ, WRITE = 2, RESPONSE = 1 };
 enum { ENUMERATION_GROUP = 10, GROUP_DETAILS = 2 };
-enum { SYSTEM_GROUP = 0, ECHO = 0, TASK_STATISTICS = 2, RESET = 5, PARAMETERS = 6, INFORMATION = 7 };
+enum { ECHO = 0, TASK_STATISTICS = 2, RESET = 5, PARAMETERS = 6, INFORMATION = 7, BOOTLOADER = 8 };
 
 typedef struct {
     uint32_t id, last_sequence; /* id 0: free */
@@ -16,25 +15,27 @@ edge_shared edge_agent;
 static session sessions[EDGE_SESSIONS];
 static uint64_t service_until_us;
 
-void edge_begin(const edge_board *board) {
+edge_system edge_read_system(void) {
     edge_system system = {0};
     edge_port_system(&system);
-    edge_agent.is_low_urgent = system.is_low_urgent;
+    return system;
+}
+
+void edge_begin(const edge_board *board) {
+    memset(&edge_agent, 0, sizeof edge_agent);
+    edge_agent.is_low_urgent = edge_read_system().is_low_urgent;
     edge_agent.board = board;
-    edge_agent.is_signed = NULL;
     edge_port_random(edge_agent.nonce, sizeof edge_agent.nonce);
-    edge_agent.changes = edge_agent.sessions_opened = edge_agent.events.added = edge_agent.log.added = 0;
-    service_until_us = edge_agent.last_clamp_us = edge_agent.fed_us = edge_agent.longest_unfed_us = 0;
+    service_until_us = 0;
     memset(sessions, 0, sizeof sessions);
     edge_clear_leases();
 }
 
 /* Reset the board if this image was not confirmed in time. The bootloader then restores the previous image. */
 static void roll_back_unconfirmed_image(uint64_t now_us) {
-    edge_system system = {0};
-    if (!edge_agent.board->trial_ms || now_us / 1000 < edge_agent.board->trial_ms) return;
-    edge_port_system(&system);
-    if (!system.is_trial) return;
+    if (!edge_agent.board->trial_ms || now_us < (uint64_t)edge_agent.board->trial_ms * 1000) return;
+    bool is_reverted_next = edge_agent.slots != NULL && edge_agent.slots->next_boot() == EDGE_BOOT_REVERT;
+    if (!is_reverted_next && !edge_read_system().is_trial) return;
     edge_end();
     (void)edge_port_reset();
 }
@@ -45,6 +46,7 @@ void edge_tick(void) {
     uint64_t now_us = edge_port_now_us();
     edge_clamp_old_timestamps(now_us);
     edge_check_deadlines(now_us);
+    if (edge_agent.interrupts != NULL) edge_agent.update_interrupt_counts();
     edge_expire_leases(now_us);
     edge_expire_buffers(now_us);
     roll_back_unconfirmed_image(now_us);
@@ -88,7 +90,7 @@ static uint16_t open_session(edge_in body, edge_out *out) {
 static uint16_t open_service(edge_in body) {
     uint32_t duration_ms;
     if (!edge_find_number(body, "ms", &duration_ms) || duration_ms > EDGE_LEASE_MS_MAX) return INVALID;
-    service_until_us = edge_port_now_us() + (uint64_t)duration_ms * 1000;
+    service_until_us = edge_lease_end_us(duration_ms);
     return OK;
 }
 
@@ -124,11 +126,10 @@ static uint16_t handle_change(uint8_t command, edge_in body, edge_out *out) {
 /* Messages */
 
 static uint16_t handle_system_command(uint8_t command, bool is_write, edge_in body, edge_out *out) {
-    edge_in in;
     const char *text;
     size_t size;
     if (command == ECHO) {
-        if (!edge_find(body, "d", &in) || !edge_read_text(in, &text, &size)) return INVALID;
+        if (!edge_find_text(body, "d", &text, &size)) return INVALID;
         edge_write_text(out, "r");
         edge_write_text_of(out, text, size);
         return OK;
@@ -138,10 +139,7 @@ static uint16_t handle_system_command(uint8_t command, bool is_write, edge_in bo
         return OK;
     }
     if (command == INFORMATION && !is_write) {
-        edge_system system = {0};
-        edge_port_system(&system);
-        edge_write_text(out, "output");
-        edge_write_text(out, system.system);
+        edge_write_text_field(out, "output", edge_read_system().system);
         return OK;
     }
     if (command == PARAMETERS && !is_write) {
@@ -165,7 +163,9 @@ size_t edge_answer(const uint8_t *request, size_t size, uint8_t *response, size_
     edge_out out = {response + HEADER_BYTES, response + capacity, false};
     edge_write_map(&out);
     uint16_t result = NOT_SUPPORTED;
-    if (group == SYSTEM_GROUP) {
+    if (edge_agent.slots != NULL && (group == IMAGE_GROUP || (group == SYSTEM_GROUP && command == BOOTLOADER))) {
+        result = edge_agent.handle_update(request, body, &out);
+    } else if (group == SYSTEM_GROUP) {
         result = handle_system_command(command, operation == WRITE, body, &out);
     } else if (group == ENUMERATION_GROUP && command == GROUP_DETAILS && operation == READ) {
         edge_write_group_details(&out);

@@ -16,6 +16,10 @@ extern "C" {
 #define EDGE_GROUP 100 /* SMP group number; change it if your firmware already uses this one */
 #endif
 
+#ifndef EDGE_FLASH_BLOCK_BYTES
+#define EDGE_FLASH_BLOCK_BYTES 32 /* at least 32, and a multiple of the smallest unit that the flash memory can write */
+#endif
+
 enum {
     EDGE_KEY_BYTES = 32,
     EDGE_MESSAGE_BYTES = 512,
@@ -61,6 +65,21 @@ typedef struct {
     bool is_taken;
 } edge_lock_state;
 
+/* A handler cannot take the agent's lock, so each field has one writer, and the shared ones fit in one word. */
+typedef struct {
+    uint64_t begun_us;                  /* the handler's */
+    volatile uint32_t runs, longest_us; /* written by the handler, read by the agent's task */
+    uint64_t count;                     /* the agent's task extends `runs` to 64 bits */
+} edge_interrupt_state;
+
+typedef struct {
+    const edge_interrupt *declared;
+    edge_interrupt_state *states;
+    uint16_t count;
+    /* Disable or enable an interrupt that the board's `controls` allow with EDGE_MASK. Returns false if it cannot. May be NULL. */
+    bool (*mask)(uint32_t number, bool is_masked);
+} edge_interrupts;
+
 /* State of a buffer that a client fills for the application. */
 typedef struct {
     uint64_t until_us;
@@ -92,10 +111,36 @@ typedef struct {
     uint32_t trial_ms;    /* the agent resets the board if a new image is not confirmed within this time; 0: never */
 } edge_board;
 
+/* What the bootloader does at the next boot. The numbers are those of MCUboot's boot_swap_type. */
+enum { EDGE_BOOT_SAME = 1, EDGE_BOOT_TEST, EDGE_BOOT_PERMANENT, EDGE_BOOT_REVERT };
+
+/* MCUboot's upgrade strategies, numbered as in SMP. The gateway updates a board by itself only if it swaps. */
+typedef enum { EDGE_SWAP_USING_SCRATCH = 1, EDGE_OVERWRITE_ONLY, EDGE_SWAP_USING_MOVE } edge_boot_mode;
+
+/* The board's two slots for MCUboot images. Slot 0 holds the running image, and the agent changes only slot 1. The functions
+ * run in the agent's task, and return false if they fail. */
+typedef struct {
+    edge_boot_mode mode;
+    uint32_t image_bytes_max; /* the size of a slot without the bootloader's trailer */
+    bool (*read)(uint8_t slot, uint32_t offset, void *data, size_t size);
+    bool (*erase)(void); /* all of slot 1, including the trailer */
+    /* Write one block of EDGE_FLASH_BLOCK_BYTES to slot 1. Blocks come once each and in order, except that the first is last. */
+    bool (*write)(uint32_t offset, const void *data, size_t size);
+    int (*next_boot)(void);          /* EDGE_BOOT_…; any other number is a failure */
+    bool (*mark)(bool is_permanent); /* make slot 1 boot next */
+    bool (*confirm)(void);           /* keep the running image */
+} edge_slots;
+
 void edge_begin(const edge_board *board);
 
 /* Call after edge_begin on every board that is reachable over a network. The key is not copied. */
 void edge_require_key(const uint8_t key[EDGE_KEY_BYTES]);
+
+/* Call after edge_begin, and before enabling these interrupts. It needs interrupts.c. `interrupts` is not copied. */
+void edge_watch_interrupts(const edge_interrupts *interrupts);
+
+/* Call after edge_begin to serve SMP's image commands. It needs images.c and hmac.c. `slots` is not copied. */
+void edge_allow_updates(const edge_slots *slots);
 
 /* Call these from any task, but not from interrupts. */
 void edge_set(uint16_t point, edge_value value);
@@ -108,6 +153,11 @@ void edge_lock_given(uint16_t lock);
 void edge_lock_given_up(uint16_t lock); /* the task timed out waiting for the lock */
 void edge_watchdog_fed(void);
 void edge_log(const char *text, int32_t number); /* the text is not copied, so pass a literal */
+
+/* Call these first and last in an interrupt's handler, with its index in `declared`. They take no lock and call only
+ * edge_port_now_us. Handlers may nest, but one interrupt's handler must not run twice at the same time. */
+void edge_interrupt_begins(uint16_t interrupt);
+void edge_interrupt_ends(uint16_t interrupt);
 
 /* Return the data that a client wrote to a buffer, or NULL once its lease has ended. The client passes the handle to the
  * application by writing it to a point. */

@@ -17,7 +17,17 @@ void edge_write_field(edge_out *out, const char *key, uint32_t number) {
     edge_write_whole(out, number);
 }
 
-static void write_text_field(edge_out *out, const char *key, const char *value) {
+void edge_write_flag_field(edge_out *out, const char *key, bool flag) {
+    edge_write_text(out, key);
+    edge_write_value(out, &(edge_value){.type = EDGE_BOOL, .is.flag = flag});
+}
+
+void edge_begin_list_field(edge_out *out, const char *key) {
+    edge_write_text(out, key);
+    edge_write_list(out);
+}
+
+void edge_write_text_field(edge_out *out, const char *key, const char *value) {
     edge_write_text(out, key);
     edge_write_text(out, value == NULL ? "" : value);
 }
@@ -31,32 +41,28 @@ size_t edge_truncated_size(const char *text, size_t max) {
     return size;
 }
 
-/* Write a name, truncated so that an entry fits in a page. */
-static void write_name(edge_out *out, const char *value) {
+void edge_write_name(edge_out *out, const char *value) {
     edge_write_text_of(out, value == NULL ? "" : value, edge_truncated_size(value, 32));
 }
 
 static void write_about(edge_out *out) {
-    edge_system system = {0};
-    edge_port_system(&system);
-    write_text_field(out, "agent", "edge-gateway");
+    edge_system system = edge_read_system();
+    edge_write_text_field(out, "agent", "edge-gateway");
     edge_write_field(out, "version", 1);
-    write_text_field(out, "name", edge_agent.board->name);
-    write_text_field(out, "system", system.system);
-    write_text_field(out, "reset", system.reset);
+    edge_write_text_field(out, "name", edge_agent.board->name);
+    edge_write_text_field(out, "system", system.system);
+    edge_write_text_field(out, "reset", system.reset);
     edge_write_field(out, "boot", system.boot);
     edge_write_text(out, "uptime");
-    edge_write_number(out, (int64_t)(edge_port_now_us() / 1000));
+    edge_write_number(out, (int64_t)edge_now_ms());
     edge_write_field(out, "points", edge_agent.board->point_count);
     edge_write_field(out, "sessions", edge_agent.sessions_opened);
     edge_write_field(out, "watchdog", edge_agent.board->watchdog_ms);
     edge_write_field(out, "unfed", edge_agent.longest_unfed_us / 1000);
     edge_write_field(out, "trial", edge_agent.board->trial_ms);
     edge_write_field(out, "buffer", edge_agent.board->buffer_count ? edge_agent.board->buffer_bytes : 0);
-    edge_write_text(out, "low_urgent");
-    edge_write_value(out, &(edge_value){.type = EDGE_BOOL, .is.flag = system.is_low_urgent});
-    edge_write_text(out, "signed");
-    edge_write_value(out, &(edge_value){.type = EDGE_BOOL, .is.flag = edge_agent.is_signed != NULL});
+    edge_write_flag_field(out, "low_urgent", system.is_low_urgent);
+    edge_write_flag_field(out, "signed", edge_agent.is_signed != NULL);
     char digits[2 * sizeof edge_agent.nonce];
     for (size_t i = 0; i < sizeof digits; i++) digits[i] = "0123456789abcdef"[edge_agent.nonce[i / 2] >> (i % 2 ? 0 : 4) & 15];
     edge_write_text(out, "nonce");
@@ -65,21 +71,18 @@ static void write_about(edge_out *out) {
 
 /* Cursors and timestamps restart at each boot. Clients detect that by a change of "start". */
 static void write_time_and_boot_id(edge_out *out) {
-    edge_write_field(out, "now", now_ms());
+    edge_write_field(out, "now", (uint32_t)edge_now_ms());
     uint32_t boot_id;
     memcpy(&boot_id, edge_agent.nonce, sizeof boot_id);
     edge_write_field(out, "start", boot_id + edge_agent.renumbered);
 }
-
-/* Write the entry at `index` as a list. Return false if `index` is past the last entry. */
-typedef bool write_entry(edge_out *out, uint32_t index);
 
 static bool task_entry(edge_out *out, uint32_t index) {
     edge_task task = {0};
     if (!edge_port_task(index, &task)) return false;
     edge_write_list(out);
     edge_write_whole(out, task.number);
-    write_name(out, task.name);
+    edge_write_name(out, task.name);
     edge_write_number(out, task.priority);
     edge_write_whole(out, task.state);
     write_optional_number(out, task.stack_bytes);
@@ -92,7 +95,7 @@ static bool task_entry(edge_out *out, uint32_t index) {
 /* Write an entry that consists of a name and four numbers. */
 static bool write_named_numbers(edge_out *out, const char *name, int64_t first, int64_t second, int64_t third, int64_t fourth) {
     edge_write_list(out);
-    write_name(out, name);
+    edge_write_name(out, name);
     write_optional_number(out, first);
     write_optional_number(out, second);
     write_optional_number(out, third);
@@ -113,26 +116,13 @@ static bool pool_entry(edge_out *out, uint32_t index) {
            && write_named_numbers(out, pool.name, pool.block_bytes, pool.blocks, pool.free, pool.lowest_free);
 }
 
-static bool interrupt_entry(edge_out *out, uint32_t index) {
-    edge_interrupt interrupt = {0};
-    if (!edge_port_interrupt(index, &interrupt)) return false;
-    edge_write_list(out);
-    edge_write_whole(out, interrupt.number);
-    write_name(out, interrupt.name);
-    write_optional_number(out, interrupt.count);
-    write_optional_number(out, interrupt.longest_us);
-    edge_write_whole(out, interrupt.is_masked);
-    edge_write_end(out);
-    return true;
-}
-
 static bool job_entry(edge_out *out, uint32_t index) {
     if (index >= edge_agent.board->job_count) return false;
     edge_port_lock();
     edge_job_state state = edge_agent.board->job_states[index];
     edge_port_unlock();
     edge_write_list(out);
-    write_name(out, edge_agent.board->jobs[index].name);
+    edge_write_name(out, edge_agent.board->jobs[index].name);
     edge_write_whole(out, edge_agent.board->jobs[index].period_us);
     edge_write_whole(out, edge_agent.board->jobs[index].deadline_us);
     edge_write_whole(out, state.runs);
@@ -157,7 +147,7 @@ static bool timer_entry(edge_out *out, uint32_t index) {
     edge_timer timer = {0};
     if (!edge_port_timer(index, &timer)) return false;
     edge_write_list(out);
-    write_name(out, timer.name);
+    edge_write_name(out, timer.name);
     edge_write_number(out, timer.period_ms);
     write_optional_number(out, timer.left_ms);
     edge_write_end(out);
@@ -168,8 +158,8 @@ static bool point_entry(edge_out *out, uint32_t index) {
     if (index >= edge_agent.board->point_count) return false;
     const edge_point *point = &edge_agent.board->points[index];
     edge_write_list(out);
-    write_name(out, point->name);
-    write_name(out, point->unit);
+    edge_write_name(out, point->name);
+    edge_write_name(out, point->unit);
     edge_write_whole(out, edge_agent.board->point_states[index].value.type);
     edge_write_whole(out, point->write != NULL);
     edge_write_end(out);
@@ -187,15 +177,14 @@ static void end_page(edge_out *out, uint32_t first, uint32_t next) {
 /* Write as many entries as fit, starting at `from`. */
 static void write_page(edge_out *out, const char *key, write_entry *entry, uint32_t from) {
     uint32_t first = from;
-    edge_write_text(out, key);
-    edge_write_list(out);
+    edge_begin_list_field(out, key);
     while (has_space(out) && entry(out, from)) from++;
     end_page(out, first, from);
 }
 
 static void write_tasks(edge_out *out, uint32_t from) {
     write_page(out, "tasks", task_entry, from);
-    if (edge_has_unlisted_tasks()) edge_write_field(out, "unlisted", 1); /* PAGE_RESERVE includes space for this */
+    if (edge_read_system().has_unlisted_tasks) edge_write_field(out, "unlisted", 1); /* PAGE_RESERVE includes space for this */
 }
 
 /* Write the heaps followed by the pools. `from` indexes the combined list. */
@@ -203,12 +192,10 @@ static void write_memory(edge_out *out, uint32_t from) {
     uint32_t first = from, heaps = 0;
     edge_heap heap;
     while (edge_port_heap(heaps, &heap)) heaps++;
-    edge_write_text(out, "heaps");
-    edge_write_list(out);
+    edge_begin_list_field(out, "heaps");
     while (has_space(out) && from < heaps && heap_entry(out, from)) from++;
     edge_write_end(out);
-    edge_write_text(out, "pools");
-    edge_write_list(out);
+    edge_begin_list_field(out, "pools");
     while (has_space(out) && from >= heaps && pool_entry(out, from - heaps)) from++;
     end_page(out, first, from);
 }
@@ -216,8 +203,7 @@ static void write_memory(edge_out *out, uint32_t from) {
 /* Write the points that changed after `since`, oldest change first, as many as fit. */
 static void write_values(edge_out *out, uint32_t since) {
     uint32_t cursor = since;
-    edge_write_text(out, "values");
-    edge_write_list(out);
+    edge_begin_list_field(out, "values");
     for (bool has_more = true; has_more && has_space(out);) {
         has_more = false;
         uint16_t point = 0;
@@ -255,8 +241,7 @@ static void write_events(edge_out *out, const edge_events *events, uint32_t sinc
     uint32_t first = last > EDGE_EVENTS ? last - EDGE_EVENTS : 0;
     edge_write_field(out, "lost", since < first ? first - since : 0);
     if (since < first) since = first;
-    edge_write_text(out, "events");
-    edge_write_list(out);
+    edge_begin_list_field(out, "events");
     for (; since < last && has_space(out); since++) {
         edge_port_lock();
         edge_event event = events->last[since % EDGE_EVENTS];
@@ -279,11 +264,10 @@ static void write_events(edge_out *out, const edge_events *events, uint32_t sinc
 }
 
 void edge_write_group_details(edge_out *out) {
-    edge_write_text(out, "groups");
-    edge_write_list(out);
+    edge_begin_list_field(out, "groups");
     edge_write_map(out);
     edge_write_field(out, "group", EDGE_GROUP);
-    write_text_field(out, "name", "edge-gateway");
+    edge_write_text_field(out, "name", "edge-gateway");
     edge_write_end(out);
     edge_write_end(out);
 }
@@ -296,7 +280,7 @@ void edge_write_task_statistics(edge_out *out) {
         char digits[11], *first = digits + sizeof digits - 1; /* tasks without a name are listed by number */
         uint32_t remaining = task.number;
         for (*first = 0; first == digits + sizeof digits - 1 || remaining; remaining /= 10) *--first = (char)('0' + remaining % 10);
-        write_name(out, task.name == NULL || !*task.name ? first : task.name);
+        edge_write_name(out, task.name == NULL || !*task.name ? first : task.name);
         edge_write_map(out);
         edge_write_text(out, "prio");
         edge_write_number(out, task.priority);
@@ -311,14 +295,16 @@ void edge_write_task_statistics(edge_out *out) {
 }
 
 uint16_t edge_handle_read(uint8_t command, edge_in body, edge_out *out) {
-    edge_in in;
     uint32_t from = 0;
-    if (edge_find(body, "from", &in) && !edge_read_number(in, &from)) return INVALID;
+    if (!edge_find_optional_number(body, "from", &from)) return INVALID;
     switch (command) {
     case ABOUT: write_about(out); return OK;
     case TASKS: write_tasks(out, from); return OK;
     case MEMORY: write_memory(out, from); return OK;
-    case INTERRUPTS: write_page(out, "interrupts", interrupt_entry, from); return OK;
+    case INTERRUPTS:
+        if (edge_agent.interrupts == NULL) return NOT_SUPPORTED; /* an empty list would say that the board has none */
+        write_page(out, "interrupts", edge_agent.write_interrupt, from);
+        return OK;
     case JOBS: write_page(out, "jobs", job_entry, from); return OK;
     case LOCKS: write_page(out, "locks", lock_entry, from); return OK;
     case POINTS: write_page(out, "points", point_entry, from); return OK;

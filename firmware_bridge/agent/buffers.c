@@ -28,9 +28,9 @@ uint16_t edge_change_buffer(edge_in body, uint32_t *handle) {
     uint32_t duration_ms, offset = 0;
     const char *data;
     size_t size = 0;
-    if (edge_find(body, "handle", &in) && !edge_read_number(in, handle)) return INVALID;
+    if (!edge_find_optional_number(body, "handle", handle)) return INVALID;
     if (!edge_find_number(body, "ms", &duration_ms) || duration_ms > EDGE_LEASE_MS_MAX) return INVALID;
-    if (edge_find(body, "off", &in) && !edge_read_number(in, &offset)) return INVALID;
+    if (!edge_find_optional_number(body, "off", &offset)) return INVALID;
     if (edge_find(body, "data", &in) && !edge_read_text(in, &data, &size)) return INVALID;
     if (!*handle && !duration_ms) return INVALID;
     edge_buffer_state *buffer = find_buffer(*handle);
@@ -44,17 +44,16 @@ uint16_t edge_change_buffer(edge_in body, uint32_t *handle) {
     }
     if (!*handle) *handle = ++edge_agent.buffers_allocated;
     buffer->handle = duration_ms ? *handle : 0;
-    buffer->until_us = edge_port_now_us() + (uint64_t)duration_ms * 1000;
+    buffer->until_us = edge_lease_end_us(duration_ms);
     edge_port_unlock();
     return OK;
 }
 
 uint16_t edge_read_buffer(edge_in body, edge_out *out) {
-    edge_in in;
     uint32_t handle, offset = 0;
     size_t size, capacity = (size_t)(out->end - out->at);
     if (!edge_find_number(body, "handle", &handle)) return INVALID;
-    if (edge_find(body, "off", &in) && !edge_read_number(in, &offset)) return INVALID;
+    if (!edge_find_optional_number(body, "off", &offset)) return INVALID;
     const uint8_t *data = edge_buffer(handle, &size);
     if (data == NULL) return MISSING;
     if (offset > size) return INVALID;

@@ -77,6 +77,11 @@ bool edge_find_number(edge_in map, const char *key, uint32_t *result) {
     return edge_find(map, key, &value) && edge_read_number(value, result);
 }
 
+bool edge_find_optional_number(edge_in map, const char *key, uint32_t *result) {
+    edge_in value;
+    return !edge_find(map, key, &value) || edge_read_number(value, result);
+}
+
 bool edge_read_text(edge_in in, const char **text, size_t *size) {
     uint8_t major_type, info;
     uint64_t length;
@@ -86,6 +91,11 @@ bool edge_read_text(edge_in in, const char **text, size_t *size) {
     *text = (const char *)in.at;
     *size = (size_t)length;
     return true;
+}
+
+bool edge_find_text(edge_in map, const char *key, const char **text, size_t *size) {
+    edge_in value;
+    return edge_find(map, key, &value) && edge_read_text(value, text, size);
 }
 
 static float half_to_float(uint16_t bits) {

@@ -39,7 +39,9 @@ typedef struct {
 bool edge_find(edge_in map, const char *key, edge_in *value);
 bool edge_read_number(edge_in in, uint32_t *found);
 bool edge_find_number(edge_in map, const char *key, uint32_t *found);
+bool edge_find_optional_number(edge_in map, const char *key, uint32_t *found); /* a missing key leaves `found` as it is */
 bool edge_read_text(edge_in in, const char **text, size_t *size); /* also accepts byte strings */
+bool edge_find_text(edge_in map, const char *key, const char **text, size_t *size);
 bool edge_read_value(edge_in in, edge_value *found);
 
 void edge_write_map(edge_out *out);   /* close a map or list with edge_write_end */

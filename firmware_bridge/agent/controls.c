@@ -14,34 +14,35 @@ static lease leases[EDGE_LEASES];
 
 void edge_clear_leases(void) { memset(leases, 0, sizeof leases); }
 
-bool edge_has_unlisted_tasks(void) {
-    edge_system system = {0};
-    edge_port_system(&system);
-    return system.has_unlisted_tasks;
-}
-
 /* Look up the name and priority of a task or interrupt. Return false if none has this number. */
 static bool find_target(uint8_t kind, uint32_t target, const char **name, int32_t *priority) {
-    for (uint32_t i = 0;; i++) {
-        edge_task task = {0};
-        edge_interrupt interrupt = {0};
-        if (kind == EDGE_MASK ? !edge_port_interrupt(i, &interrupt) : !edge_port_task(i, &task)) return false;
-        if ((kind == EDGE_MASK ? interrupt.number : task.number) != target) continue;
-        *name = kind == EDGE_MASK ? interrupt.name : task.name;
-        *priority = task.priority;
-        return true;
+    edge_task task = {0};
+    for (uint16_t i = 0; kind == EDGE_MASK && edge_agent.interrupts != NULL && i < edge_agent.interrupts->count; i++) {
+        *name = edge_agent.interrupts->declared[i].name;
+        *priority = 0;
+        if (edge_agent.interrupts->declared[i].number == target) return true;
     }
+    for (uint32_t i = 0; kind != EDGE_MASK && edge_port_task(i, &task); i++) {
+        *name = task.name;
+        *priority = task.priority;
+        if (task.number == target) return true;
+    }
+    return false;
+}
+
+static bool apply(uint8_t kind, uint32_t target, bool is_on, int32_t priority) {
+    if (kind == EDGE_SUSPEND) return edge_port_suspend(target, is_on);
+    if (kind == EDGE_PRIORITY) return edge_port_priority(target, priority);
+    return edge_agent.interrupts->mask != NULL && edge_agent.interrupts->mask(target, is_on);
 }
 
 /* Revert a control. If that fails, the lease is kept for a retry, unless its target is known to no longer exist. */
 static bool end_lease(lease *active) {
     const char *name;
     int32_t priority;
-    bool succeeded = active->kind == EDGE_SUSPEND ? edge_port_suspend(active->target, false)
-                     : active->kind == EDGE_MASK  ? edge_port_mask(active->target, false)
-                                                  : edge_port_priority(active->target, active->original_priority);
+    bool succeeded = apply(active->kind, active->target, false, active->original_priority);
     if (!succeeded && find_target(active->kind, active->target, &name, &priority)) return false;
-    if (!succeeded && active->kind != EDGE_MASK && edge_has_unlisted_tasks()) return false;
+    if (!succeeded && active->kind != EDGE_MASK && edge_read_system().has_unlisted_tasks) return false;
     active->until_us = 0;
     return true;
 }
@@ -69,17 +70,13 @@ static lease *find_lease(uint8_t kind, uint32_t target) {
     return NULL;
 }
 
-static uint16_t acquire_lease(uint8_t kind, uint32_t target, int32_t original_priority, uint32_t duration_ms) {
-    lease *active = find_lease(kind, target);
-    for (int i = 0; active == NULL && i < EDGE_LEASES; i++) {
-        if (!leases[i].until_us) {
-            active = &leases[i];
-            *active = (lease){.target = target, .original_priority = original_priority, .kind = kind};
-        }
+bool edge_is_masked(uint32_t number) { return find_lease(EDGE_MASK, number) != NULL; }
+
+static lease *find_free_lease(void) {
+    for (int i = 0; i < EDGE_LEASES; i++) {
+        if (!leases[i].until_us) return &leases[i];
     }
-    if (active == NULL) return BUSY;
-    active->until_us = edge_port_now_us() + (uint64_t)duration_ms * 1000;
-    return OK;
+    return NULL;
 }
 
 static bool is_allowed(const char *name, uint8_t kind) {
@@ -119,14 +116,12 @@ uint16_t edge_change_control(edge_in body) {
     if (!duration_ms) return active == NULL || end_lease(active) ? OK : REJECTED;
     if (kind == EDGE_SUSPEND && target == edge_port_current()) return DENIED; /* the agent could not resume itself */
     if (kind == EDGE_SUSPEND && is_task_busy(target)) return BUSY;
-    bool is_new = active == NULL;
-    uint64_t until_us = is_new ? 0 : active->until_us;
-    uint16_t result = acquire_lease((uint8_t)kind, target, is_new ? original_priority : active->original_priority, duration_ms);
-    if (result != OK) return result;
-    bool succeeded = kind == EDGE_SUSPEND ? edge_port_suspend(target, true)
-                     : kind == EDGE_MASK  ? edge_port_mask(target, true)
-                                          : edge_port_priority(target, priority.is.whole);
-    if (succeeded) return OK;
-    find_lease((uint8_t)kind, target)->until_us = until_us; /* an existing lease keeps its expiry time */
-    return NOT_SUPPORTED;
+    if (active == NULL) {
+        active = find_free_lease();
+        if (active == NULL) return BUSY;
+        *active = (lease){.target = target, .original_priority = original_priority, .kind = (uint8_t)kind};
+    }
+    if (!apply((uint8_t)kind, target, true, priority.is.whole)) return NOT_SUPPORTED; /* an existing lease keeps its expiry time */
+    active->until_us = edge_lease_end_us(duration_ms);
+    return OK;
 }

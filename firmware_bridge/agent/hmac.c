@@ -2,12 +2,6 @@
 
 #include <string.h>
 
-typedef struct {
-    uint32_t state[8];
-    uint8_t block[64];
-    size_t size; /* total bytes hashed */
-} sha256;
-
 static const uint32_t ROUND[64] = {
     0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
     0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
@@ -21,7 +15,7 @@ static const uint32_t ROUND[64] = {
 
 static uint32_t rotate_right(uint32_t word, int bits) { return word >> bits | word << (32 - bits); }
 
-static void digest_block(sha256 *hash) {
+static void digest_block(edge_sha256 *hash) {
     uint32_t words[16], work[8];
     for (int i = 0; i < 16; i++) {
         const uint8_t *bytes = hash->block + 4 * i;
@@ -46,14 +40,14 @@ static void digest_block(sha256 *hash) {
     for (int i = 0; i < 8; i++) hash->state[i] += work[i];
 }
 
-static void sha256_init(sha256 *hash) {
+void edge_sha256_init(edge_sha256 *hash) {
     static const uint32_t INITIAL_STATE[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
                                       0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19};
     memcpy(hash->state, INITIAL_STATE, sizeof INITIAL_STATE);
     hash->size = 0;
 }
 
-static void sha256_update(sha256 *hash, const void *data, size_t size) {
+void edge_sha256_update(edge_sha256 *hash, const void *data, size_t size) {
     const uint8_t *next = data;
     while (size--) {
         hash->block[hash->size++ % 64] = *next++;
@@ -61,35 +55,35 @@ static void sha256_update(sha256 *hash, const void *data, size_t size) {
     }
 }
 
-static void sha256_final(sha256 *hash, uint8_t digest[32]) {
+void edge_sha256_final(edge_sha256 *hash, uint8_t digest[32]) {
     uint64_t bits = (uint64_t)hash->size * 8;
-    sha256_update(hash, "\x80", 1);
-    while (hash->size % 64 != 56) sha256_update(hash, "", 1);
+    edge_sha256_update(hash, "\x80", 1);
+    while (hash->size % 64 != 56) edge_sha256_update(hash, "", 1);
     for (int i = 7; i >= 0; i--) {
         uint8_t octet = (uint8_t)(bits >> 8 * i);
-        sha256_update(hash, &octet, 1);
+        edge_sha256_update(hash, &octet, 1);
     }
     for (int i = 0; i < 32; i++) digest[i] = (uint8_t)(hash->state[i / 4] >> (24 - i % 4 * 8));
 }
 
-static void init_with_key(sha256 *hash, const uint8_t *key, uint8_t pad) {
-    sha256_init(hash);
+static void init_with_key(edge_sha256 *hash, const uint8_t *key, uint8_t pad) {
+    edge_sha256_init(hash);
     for (int i = 0; i < 64; i++) {
         uint8_t octet = (uint8_t)((i < 32 ? key[i] : 0) ^ pad);
-        sha256_update(hash, &octet, 1);
+        edge_sha256_update(hash, &octet, 1);
     }
 }
 
 void edge_hmac(const uint8_t key[32], const void *first, size_t first_size, const void *second,
                size_t second_size, uint8_t mac[EDGE_MAC_BYTES]) {
-    sha256 hash;
+    edge_sha256 hash;
     init_with_key(&hash, key, 0x36);
-    sha256_update(&hash, first, first_size);
-    sha256_update(&hash, second, second_size);
-    sha256_final(&hash, mac);
+    edge_sha256_update(&hash, first, first_size);
+    edge_sha256_update(&hash, second, second_size);
+    edge_sha256_final(&hash, mac);
     init_with_key(&hash, key, 0x5c);
-    sha256_update(&hash, mac, EDGE_MAC_BYTES);
-    sha256_final(&hash, mac);
+    edge_sha256_update(&hash, mac, EDGE_MAC_BYTES);
+    edge_sha256_final(&hash, mac);
 }
 
 bool edge_is_equal(const uint8_t *a, const uint8_t *b, size_t size) {

@@ -1,4 +1,4 @@
-/* HMAC-SHA256 (RFC 2104, FIPS 180-4). */
+/* SHA-256 (FIPS 180-4) and HMAC-SHA256 (RFC 2104). */
 #ifndef EDGE_HMAC_H
 #define EDGE_HMAC_H
 
@@ -11,6 +11,16 @@ extern "C" {
 #endif
 
 enum { EDGE_MAC_BYTES = 32 };
+
+typedef struct {
+    uint32_t state[8];
+    uint8_t block[64];
+    size_t size; /* total bytes hashed */
+} edge_sha256;
+
+void edge_sha256_init(edge_sha256 *hash);
+void edge_sha256_update(edge_sha256 *hash, const void *data, size_t size);
+void edge_sha256_final(edge_sha256 *hash, uint8_t digest[32]);
 
 /* Compute the MAC of `first` followed by `second`. */
 void edge_hmac(const uint8_t key[32], const void *first, size_t first_size, const void *second,

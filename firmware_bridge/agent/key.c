@@ -8,9 +8,7 @@ static const uint8_t *key;
 static bool is_signed(const uint8_t *request, size_t size) {
     const char *mac;
     size_t length;
-    edge_in in;
-    if (!edge_find((edge_in){request + HEADER_BYTES, request + size}, "mac", &in) || !edge_read_text(in, &mac, &length))
-        return false;
+    if (!edge_find_text((edge_in){request + HEADER_BYTES, request + size}, "mac", &mac, &length)) return false;
     if (length != EDGE_MAC_BYTES || (const uint8_t *)mac + length != request + size) return false;
     uint8_t expected[EDGE_MAC_BYTES];
     edge_hmac(key, edge_agent.nonce, sizeof edge_agent.nonce, request, size - EDGE_MAC_BYTES, expected);

@@ -34,12 +34,10 @@ typedef struct {
     int32_t block_bytes, blocks, free, lowest_free;
 } edge_pool;
 
+/* An interrupt that the firmware declares with edge_watch_interrupts. */
 typedef struct {
-    uint32_t number;
     const char *name;
-    int64_t count;
-    int32_t longest_us;
-    bool is_masked;
+    uint32_t number; /* in the interrupt controller's own numbering */
 } edge_interrupt;
 
 typedef struct {
@@ -57,7 +55,7 @@ typedef struct {
     bool has_unlisted_tasks; /* the port's last task list was too small to hold all tasks */
 } edge_system;
 
-uint64_t edge_port_now_us(void);
+uint64_t edge_port_now_us(void); /* also called from the handlers of declared interrupts */
 void edge_port_lock(void); /* held for a few instructions: disable interrupts or lock a mutex */
 void edge_port_unlock(void);
 uint32_t edge_port_current(void); /* number of the running task */
@@ -68,13 +66,11 @@ void edge_port_system(edge_system *found);
 bool edge_port_task(uint32_t index, edge_task *found);
 bool edge_port_heap(uint32_t index, edge_heap *found);
 bool edge_port_pool(uint32_t index, edge_pool *found);
-bool edge_port_interrupt(uint32_t index, edge_interrupt *found);
 bool edge_port_timer(uint32_t index, edge_timer *found);
 
 /* These return false if the system cannot perform the operation. */
 bool edge_port_suspend(uint32_t task, bool is_suspended);
 bool edge_port_priority(uint32_t task, int32_t priority);
-bool edge_port_mask(uint32_t interrupt, bool is_masked);
 bool edge_port_reset(void); /* resets after a short delay, so that the response is still sent */
 
 #ifdef __cplusplus

@@ -9,11 +9,14 @@ uint32_t edge_elapsed_us(uint64_t from, uint64_t to) {
     return to - from > UINT32_MAX ? UINT32_MAX : (uint32_t)(to - from);
 }
 
+uint64_t edge_now_ms(void) { return edge_port_now_us() / 1000; }
+uint64_t edge_lease_end_us(uint32_t duration_ms) { return edge_port_now_us() + (uint64_t)duration_ms * 1000; }
+
 static void append_event(edge_events *events, edge_event event) { /* the caller holds the lock */
     if (events->added == UINT32_MAX) events->added = 0, edge_agent.renumbered++;
     edge_event *slot = &events->last[events->added % EDGE_EVENTS];
     event.number = ++events->added;
-    event.at_ms = now_ms();
+    event.at_ms = (uint32_t)edge_now_ms();
     *slot = event;
 }
 
@@ -48,7 +51,7 @@ static void set_state(uint16_t point, const edge_value *value) {
         state->is_good = value != NULL;
         state->changed = ++edge_agent.changes;
     }
-    state->at_ms = now_ms();
+    state->at_ms = (uint32_t)edge_now_ms();
     edge_port_unlock();
 }
 
@@ -154,21 +157,21 @@ void edge_watchdog_fed(void) {
     edge_port_unlock();
 }
 
+static void clamp_age(uint32_t *at_ms) {
+    edge_port_lock();
+    uint32_t now = (uint32_t)edge_now_ms();
+    if (now - *at_ms > 1U << 31) *at_ms = now - (1U << 31);
+    edge_port_unlock();
+}
+
 /* 32-bit timestamps wrap around after 49 days. Clamp ages at 24 days, so that an old timestamp never appears recent again. */
 void edge_clamp_old_timestamps(uint64_t now_us) {
     if (now_us - edge_agent.last_clamp_us <= 3600000000U) return; /* once an hour is enough */
-    uint32_t now = (uint32_t)(now_us / 1000), oldest = now - (1U << 31);
     edge_agent.last_clamp_us = now_us;
-    for (uint16_t i = 0; i < edge_agent.board->point_count; i++) {
-        edge_port_lock();
-        if (now - edge_agent.board->point_states[i].at_ms > 1U << 31) edge_agent.board->point_states[i].at_ms = oldest;
-        edge_port_unlock();
-    }
-    for (int i = 0; i < 2 * EDGE_EVENTS; i++) {
-        edge_event *event = &(i < EDGE_EVENTS ? &edge_agent.events : &edge_agent.log)->last[i % EDGE_EVENTS];
-        edge_port_lock();
-        if (now - event->at_ms > 1U << 31) event->at_ms = oldest;
-        edge_port_unlock();
+    for (uint16_t i = 0; i < edge_agent.board->point_count; i++) clamp_age(&edge_agent.board->point_states[i].at_ms);
+    for (int i = 0; i < EDGE_EVENTS; i++) {
+        clamp_age(&edge_agent.events.last[i].at_ms);
+        clamp_age(&edge_agent.log.last[i].at_ms);
     }
 }
 

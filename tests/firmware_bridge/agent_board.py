@@ -26,6 +26,8 @@ SOURCES = [
         "key.c",
         "hmac.c",
         "serial.c",
+        "interrupts.c",
+        "images.c",
     )
 ]
 POSIX = AGENT / "ports" / "posix"
@@ -35,7 +37,7 @@ KEY = "5f" * 32
 
 
 @cache
-def _build_folder() -> Path:
+def build_folder() -> Path:
     folder = Path(mkdtemp(prefix="board"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return folder
@@ -43,15 +45,17 @@ def _build_folder() -> Path:
 
 @cache
 def object_file(source: Path) -> Path:
-    """Compile one of `SOURCES`, which are the same for all ports."""
-    target = _build_folder() / f"{source.stem}.o"
-    subprocess.run([require("gcc"), *STRICT, *SANITISERS, "-c", "-o", target, source], check=True)
+    """Compile a file that several programs share, such as one of `SOURCES`."""
+    target = build_folder() / f"{source.stem}.o"
+    subprocess.run(
+        [require("gcc"), *STRICT, *SANITISERS, f"-I{AGENT}", "-c", "-o", target, source], check=True
+    )
     return target
 
 
 @cache
 def built() -> Path:
-    program = _build_folder() / "board"
+    program = build_folder() / "board"
     sources = [*map(object_file, SOURCES), POSIX / "port.c", POSIX / "board.c"]
     subprocess.run([require("gcc"), *STRICT, *SANITISERS, "-o", program, *sources, "-lpthread"], check=True)
     return program

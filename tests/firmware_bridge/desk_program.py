@@ -18,7 +18,8 @@ def desk_program(folder: Path, name: str, *, without: str) -> Path:
     program = folder / name
     sources = [
         DESK / f"{name}.c",
-        DESK / "port.c",
+        object_file(DESK / "port.c"),
+        object_file(DESK / "flash.c"),
         *(object_file(path) for path in SOURCES if path.name != without),
     ]
     subprocess.run([require("gcc"), *STRICT, *SANITISERS, f"-I{AGENT}", "-o", program, *sources], check=True)

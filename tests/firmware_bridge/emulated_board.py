@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
 from typing import NamedTuple
 
 from firmware_bridge.agent_client import AgentClient
@@ -31,9 +32,22 @@ BYTE_NS = 86_806  # at 115,200 baud
 
 def build(folder, *options):
     """Build the mixer's firmware and return its path."""
-    program = folder / "mixer.elf"
+    return _link(folder / "mixer.elf", [HERE / "board.c", HERE / "kernel.c"], options)
+
+
+def build_with_freertos(folder):
+    """Build firmware that counts a timer's interrupts under FreeRTOS, and return its path."""
+    kernel, board = Path(require("freertos")), HERE.with_name("freertos")
+    port = kernel / "portable/GCC/ARM_CM3"
+    sources = [kernel / f"{name}.c" for name in ("tasks", "list", "queue", "timers")]
+    sources += [kernel / "portable/MemMang/heap_4.c", port / "port.c"]
+    sources += [board / "cortex_m3.c", AGENT / "ports/freertos/port.c"]
+    return _link(folder / "counter.elf", sources, [f"-I{board}", f"-I{kernel}/include", f"-I{port}"])
+
+
+def _link(program, sources, options):
     link = ["-nostdlib", "-Wl,--gc-sections", "-T", str(HERE / "board.ld"), "-o", str(program)]
-    sources = [HERE / "board.c", HERE / "kernel.c", *SOURCES]
+    sources = [*sources, HERE / "string.c", *SOURCES]
     warnings = ["-Wall", "-Wextra", "-Werror", "-ffunction-sections", "-fdata-sections"]
     command = [require("arm-none-eabi-gcc"), *TARGET, *warnings, *options, *link, *sources, "-lgcc"]
     subprocess.run(command, check=True)
@@ -93,7 +107,9 @@ class AgentSize(NamedTuple):
 
     flash_over_a_network: int
     flash_on_a_serial_port: int
-    memory: int
+    memory: int  # with all parts
+    flash_for_interrupts: int  # this and the next are optional, and come on top
+    flash_for_updates: int
 
 
 def agent_size(folder):
@@ -105,9 +121,11 @@ def agent_size(folder):
         result = subprocess.run(["arm-none-eabi-size", compiled], check=True, capture_output=True, text=True)
         sizes[source.name] = [int(number) for number in result.stdout.splitlines()[1].split()[:3]]
     flash = {name: text + data for name, (text, data, _) in sizes.items()}
-    total = sum(flash.values())
+    total = sum(flash.values()) - flash["interrupts.c"] - flash["images.c"]
     return AgentSize(
         total - flash["serial.c"],
         total - flash["key.c"] - flash["hmac.c"],
         sum(data + bss for _, data, bss in sizes.values()),
+        flash["interrupts.c"],
+        flash["images.c"],
     )

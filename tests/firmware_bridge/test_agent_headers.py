@@ -4,7 +4,11 @@ import pytest
 
 from tests.firmware_bridge.agent_board import AGENT
 
-HEADERS = sorted(str(path.relative_to(AGENT)) for path in AGENT.rglob("*.h") if path.name != "inside.h")
+HEADERS = sorted(
+    str(path.relative_to(AGENT))
+    for path in [*AGENT.glob("*.h"), *AGENT.glob("ports/*/*.h")]
+    if path.name != "inside.h"
+)
 
 
 @pytest.mark.parametrize("header", HEADERS)

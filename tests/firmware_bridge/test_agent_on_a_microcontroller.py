@@ -5,12 +5,20 @@ import asyncio
 import pytest
 
 from firmware_bridge.board import BoardRejectedError
-from tests.firmware_bridge.emulated_board import agent_size, build, client, missed_deadlines, running_board
+from tests.firmware_bridge.emulated_board import (
+    agent_size,
+    build,
+    build_with_freertos,
+    client,
+    missed_deadlines,
+    running_board,
+)
+from tests.firmware_bridge.scenarios import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
-def test_timing_problems_are_reported_and_controls_expire(tmp_path):
+def test_timing_problems_are_reported_and_points_are_written(tmp_path):
     async def inspect(port):
         async with client(port) as agent:
             tasks = await agent.tasks()
@@ -26,23 +34,6 @@ def test_timing_problems_are_reported_and_controls_expire(tmp_path):
             assert job.missed
             assert lock.inversions
             assert lock.longest_wait_us > 1000
-
-            async def pulses():
-                return next(
-                    interrupt.count for interrupt in await agent.interrupts() if interrupt.name == "timer"
-                )
-
-            before = await pulses()
-            while await pulses() == before:
-                pass
-            await agent.control("mask", 8, for_ms=1500)
-            still = await pulses()
-            await asyncio.sleep(0.2)
-            assert await pulses() == still
-            while await pulses() == still:
-                pass  # until the lease expires
-            with pytest.raises(BoardRejectedError, match="access denied"):
-                await agent.control("mask", 0, for_ms=1000)
             with pytest.raises(BoardRejectedError, match="access denied"):
                 await agent.control("suspend", 1, for_ms=1000)
             await agent.set_point(1, 900)
@@ -50,6 +41,39 @@ def test_timing_problems_are_reported_and_controls_expire(tmp_path):
 
     with running_board(build(tmp_path)) as port:
         asyncio.run(inspect(port))
+
+
+@pytest.mark.parametrize("build_firmware", [build, build_with_freertos], ids=["own kernel", "FreeRTOS"])
+def test_interrupts_are_counted_timed_and_masked_for_a_lease(tmp_path, build_firmware):
+    """The timer's handler takes 50 µs of the board's clock, and also counts its runs in the first point."""
+
+    async def counted_by_firmware(agent):
+        return next(point.value for point in (await agent.values(0)).values if point.number == 0)
+
+    async def mask(port):
+        async with client(port) as agent:
+            uart, timer = await until(agent.interrupts, lambda listed: listed[1].count > 20)
+            assert [(entry.name, entry.number) for entry in (uart, timer)] == [("uart", 0), ("timer", 8)]
+            assert uart.count > 0
+            assert 50 <= timer.longest_us < 1000
+            with pytest.raises(BoardRejectedError, match="access denied"):
+                await agent.control("mask", uart.number, for_ms=1000)
+            await agent.control("mask", timer.number, for_ms=600_000)
+            _, masked = await agent.interrupts()
+            await until(lambda: counted_by_firmware(agent), lambda count: count == masked.count)
+            await asyncio.sleep(0.2)
+            assert masked.is_masked
+            assert (await agent.interrupts())[1] == masked
+            await agent.control("mask", timer.number, for_ms=300)
+            return masked.count
+
+    async def await_lease_end(port, masked_count):
+        async with client(port) as agent:
+            _, timer = await until(agent.interrupts, lambda listed: listed[1].count > masked_count)
+            assert not timer.is_masked
+
+    with running_board(build_firmware(tmp_path), "-icount", "shift=5,sleep=on") as port:
+        asyncio.run(await_lease_end(port, asyncio.run(mask(port))))
 
 
 def test_requests_cause_no_missed_deadlines(tmp_path):
@@ -61,4 +85,6 @@ def test_agent_fits_its_flash_and_ram_budget(tmp_path):
     size = agent_size(tmp_path)
     assert size.flash_over_a_network <= 10 * 1024
     assert size.flash_on_a_serial_port <= 10 * 1024
+    assert size.flash_for_interrupts <= 512
+    assert size.flash_for_updates <= 3 * 1024
     assert size.memory <= 4 * 1024

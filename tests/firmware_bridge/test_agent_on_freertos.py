@@ -81,7 +81,9 @@ def test_tasks_heap_timer_and_job_are_shown(program, tmp_path):
         await agent.set_point(WORKERS, 11)  # 16 tasks, which need several pages
         assert len(await tasks(agent)) == 16
         assert (await agent.heaps())[0].free_bytes < before.free_bytes
-        assert "works: 16" in "\n".join(await selftest(board))
+        report = " ".join(" ".join(await selftest(board)).split())
+        assert "tasks works: 16" in report
+        assert "interrupts missing in the firmware" in report
 
     on_board(program, tmp_path, work)
 

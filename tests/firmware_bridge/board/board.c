@@ -13,6 +13,12 @@ enum { UART_INPUT_IRQ = 0, TIMER_IRQ = 8 };
 enum { PULSES, SPEED, POINTS };
 enum { MIX, JOBS };
 enum { BUS, LOCKS };
+enum { INPUT, PULSE, INTERRUPTS };
+
+static bool mask(uint32_t number, bool is_masked) {
+    REGISTER(is_masked ? NVIC_DISABLE : NVIC_ENABLE) = 1U << number;
+    return true;
+}
 
 static bool set_speed(uint16_t point, const edge_value *value) {
     if (value->type != EDGE_INT || value->is.whole < 0 || value->is.whole > 1500) return false;
@@ -24,6 +30,9 @@ static const edge_point points[POINTS] = {{"pulses", "", NULL}, {"speed", "rpm",
 static const edge_job jobs[JOBS] = {{"mix", 10000, 8000, NULL}};
 static const char *const locks[LOCKS] = {"bus"};
 static const edge_control controls[] = {{"radio", EDGE_SUSPEND | EDGE_PRIORITY}, {"timer", EDGE_MASK}};
+static const edge_interrupt declared[INTERRUPTS] = {{"uart", UART_INPUT_IRQ}, {"timer", TIMER_IRQ}};
+static edge_interrupt_state interrupt_states[INTERRUPTS];
+static const edge_interrupts interrupts = {declared, interrupt_states, INTERRUPTS, mask};
 static edge_point_state point_states[POINTS];
 static edge_job_state job_states[JOBS];
 static edge_lock_state lock_states[LOCKS];
@@ -33,30 +42,23 @@ static const edge_board board = {
     .lock_count = LOCKS, .control_count = 2};
 
 static lock bus;
-static volatile uint32_t pulses, input_count;
-static uint32_t longest_us[2];
-static bool is_timer_masked;
+static volatile uint32_t pulses;
 static volatile uint8_t input[2048];
 static volatile uint32_t input_end;
 
-static void record_duration(int index, uint64_t start_us) {
-    uint32_t us = (uint32_t)(now_us() - start_us);
-    if (us > longest_us[index]) longest_us[index] = us;
-}
-
 void uart_handler(void) {
-    uint64_t start_us = now_us();
+    edge_interrupt_begins(INPUT);
     REGISTER(UART + UART_INTERRUPT) = 2;
     while (REGISTER(UART + UART_STATE) & 2) input[input_end++ % sizeof input] = (uint8_t)REGISTER(UART + UART_DATA);
-    input_count++;
-    record_duration(0, start_us);
+    edge_interrupt_ends(INPUT);
 }
 
 void timer_handler(void) {
-    uint64_t start_us = now_us();
+    edge_interrupt_begins(PULSE);
     REGISTER(TIMER + 12) = 1;
     pulses++;
-    record_duration(1, start_us);
+    for (uint32_t begun = REGISTER(TIMER + 4); begun - REGISTER(TIMER + 4) < 50 * CYCLES_PER_US;) {}
+    edge_interrupt_ends(PULSE);
 }
 
 /* Tasks, highest priority first */
@@ -142,14 +144,6 @@ bool edge_port_task(uint32_t index, edge_task *out) {
     return true;
 }
 
-bool edge_port_interrupt(uint32_t index, edge_interrupt *out) {
-    if (index > 1) return false;
-    *out = index ? (edge_interrupt){.number = TIMER_IRQ, .name = "timer", .count = pulses, .is_masked = is_timer_masked}
-                   : (edge_interrupt){.number = UART_INPUT_IRQ, .name = "uart", .count = input_count};
-    out->longest_us = (int32_t)longest_us[index];
-    return true;
-}
-
 bool edge_port_heap(uint32_t index, edge_heap *out) { return (void)index, (void)out, false; }
 bool edge_port_timer(uint32_t index, edge_timer *out) { return (void)index, (void)out, false; }
 bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
@@ -161,13 +155,6 @@ bool edge_port_suspend(uint32_t task, bool is_suspended) {
 
 bool edge_port_priority(uint32_t task, int32_t priority) {
     tasks[task].priority = priority;
-    return true;
-}
-
-bool edge_port_mask(uint32_t interrupt, bool is_masked) {
-    if (interrupt != TIMER_IRQ) return false;
-    REGISTER(is_masked ? NVIC_DISABLE : NVIC_ENABLE) = 1 << TIMER_IRQ;
-    is_timer_masked = is_masked;
     return true;
 }
 
@@ -190,6 +177,7 @@ void start(void) {
     REGISTER(TIMER + 8) = REGISTER(TIMER + 4) = CYCLES_PER_US * 5000; /* 200 Hz */
     REGISTER(TIMER) = 9;
     edge_begin(&board);
+    edge_watch_interrupts(&interrupts);
     task_add("mix", 4, mix);
     task_add("answer", 3, serve);
 #ifndef WITHOUT_FAULTS

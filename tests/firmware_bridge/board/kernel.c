@@ -11,34 +11,6 @@ static uint32_t stacks[TASKS_MAX][STACK_WORDS] __attribute__((aligned(8)));
 static volatile uint32_t ticks;
 static int depth;
 
-void *memcpy(void *to, const void *from, size_t size) {
-    for (char *next = to; size; size--) *next++ = *(const char *)from, from = (const char *)from + 1;
-    return to;
-}
-void *memmove(void *to, const void *from, size_t size) {
-    if ((char *)to <= (const char *)from) return memcpy(to, from, size);
-    while (size--) ((char *)to)[size] = ((const char *)from)[size];
-    return to;
-}
-void *memset(void *to, int byte, size_t size) {
-    for (char *next = to; size; size--) *next++ = (char)byte;
-    return to;
-}
-int memcmp(const void *first, const void *second, size_t size) {
-    const unsigned char *a = first, *b = second;
-    for (; size; size--, a++, b++) if (*a != *b) return *a - *b;
-    return 0;
-}
-size_t strlen(const char *text) {
-    size_t size = 0;
-    while (text[size]) size++;
-    return size;
-}
-int strcmp(const char *first, const char *second) {
-    while (*first && *first == *second) first++, second++;
-    return (unsigned char)*first - (unsigned char)*second;
-}
-
 void interrupts_off(void) {
     __asm volatile("cpsid i" ::: "memory");
     depth++;
@@ -53,7 +25,7 @@ uint64_t now_us(void) {
     interrupts_off();
     uint32_t remaining = REGISTER(SYST_CVR), ms = ticks;
     if (REGISTER(ICSR) & TICK_PENDING) remaining = REGISTER(SYST_CVR), ms++;
-    total_ms += (uint32_t)(ms - (uint32_t)total_ms);
+    total_ms += (uint64_t)(int32_t)(ms - (uint32_t)total_ms); /* negative in a handler that has preempted the tick's */
     uint64_t result = total_ms * 1000 + (CYCLES_PER_US * 1000 - 1 - remaining) / CYCLES_PER_US;
     if (result < last) result = last; /* the emulator's counter wraps before its interrupt arrives */
     last = result;

@@ -8,4 +8,5 @@ void *memset(void *to, int byte, size_t size);
 int memcmp(const void *first, const void *second, size_t size);
 size_t strlen(const char *text);
 int strcmp(const char *first, const char *second);
+char *strncpy(char *to, const char *from, size_t size);
 #endif

@@ -16,6 +16,9 @@ static const edge_point points[POINT_COUNT] = {{"0123456789012345678901234567890
 static const edge_job jobs[1] = {{"control", 10000, 8000, NULL}};
 static const char *const locks[1] = {"bus"};
 static const edge_control controls[] = {{"control", EDGE_SUSPEND | EDGE_PRIORITY}, {"agent", EDGE_SUSPEND}, {"timer", EDGE_MASK}};
+static const edge_interrupt declared[] = {{"timer", 7}, {"uart", 3}};
+static edge_interrupt_state interrupt_states[2];
+static edge_interrupts interrupts = {declared, interrupt_states, 2, desk_mask};
 static edge_point_state point_states[POINT_COUNT];
 static edge_job_state job_states[1];
 static edge_lock_state lock_states[1];
@@ -166,6 +169,62 @@ static void reset_ends_leases_first(void) {
     IS(desk_is_reset && !desk_is_masked);
 }
 
+static void run_handler(uint16_t interrupt, uint64_t us) {
+    edge_interrupt_begins(interrupt);
+    desk_now_us += us;
+    edge_interrupt_ends(interrupt);
+}
+
+/* Return whether the list of interrupts has this entry: number, name, count, longest duration, masked. */
+#define LISTS_INTERRUPT(entry) lists_interrupt("\x9F" entry "\xFF", sizeof entry + 1)
+
+static bool lists_interrupt(const char *entry, size_t entry_size) {
+    size_t size = read_from(INTERRUPTS, 0);
+    for (size_t at = 0; at + entry_size <= size; at++) {
+        if (!memcmp(response + at, entry, entry_size)) return true;
+    }
+    return false;
+}
+
+static void nested_interrupts_are_counted_and_timed_while_a_task_holds_the_lock(void) {
+    edge_port_lock();
+    edge_interrupt_begins(0);
+    desk_now_us += 5;
+    run_handler(1, 4);
+    edge_interrupt_ends(0);
+    run_handler(0, 2);
+    edge_port_unlock();
+    IS(LISTS_INTERRUPT("\x07\x65timer\x02\x09\x00") && LISTS_INTERRUPT("\x03\x64uart\x01\x04\x00"));
+}
+
+static void interrupt_count_does_not_wrap_around(void) {
+    for (int half = 0; half < 4; half++) interrupt_states[0].runs += 1U << 31, tick_after(100);
+    run_handler(0, 1);
+    IS(LISTS_INTERRUPT("\x07\x65timer\x1B\x00\x00\x00\x02\x00\x00\x00\x01\x01\x00"));
+}
+
+static void only_an_allowed_interrupt_is_masked_until_its_lease_ends(void) {
+    IS(send_control(EDGE_MASK, 3, 1000, 0) == DENIED && send_control(EDGE_MASK, 2, 1000, 0) == MISSING);
+    IS(send_control(EDGE_MASK, 7, 1000, 0) == OK);
+    tick_after(999);
+    IS(desk_is_masked && LISTS_INTERRUPT("\x07\x65timer\x00\x00\x01") && LISTS_INTERRUPT("\x03\x64uart\x00\x00\x00"));
+    desk_controls_succeed = false;
+    tick_after(1);
+    IS(LISTS_INTERRUPT("\x07\x65timer\x00\x00\x01"));
+    desk_controls_succeed = true;
+    tick_after(100);
+    IS(!desk_is_masked && LISTS_INTERRUPT("\x07\x65timer\x00\x00\x00"));
+}
+
+static void firmware_without_interrupts_or_masking_does_not_support_them(void) {
+    interrupts.mask = NULL;
+    IS(send_control(EDGE_MASK, 7, 1000, 0) == NOT_SUPPORTED && LISTS_INTERRUPT("\x07\x65timer\x00\x00\x00"));
+    edge_begin(&desk);
+    session_id = send_open(0);
+    IS(send_control(EDGE_MASK, 7, 1000, 0) == MISSING);
+    IS(response_field(read_from(INTERRUPTS, 0), "rc", OK) == NOT_SUPPORTED);
+}
+
 static void change_with_sequence_number_zero_is_rejected(void) {
     last_sequence = UINT32_MAX; /* the next sequence number is 0 */
     IS(send_control(EDGE_PRIORITY, 2, 1000, 9) == INVALID);
@@ -206,7 +265,7 @@ static void long_durations_saturate(void) {
 static void old_value_does_not_appear_recent_after_49_days(void) {
     edge_set(0, (edge_value){.type = EDGE_INT, .is.whole = 1});
     for (int hour = 0; hour < 24 * 50; hour++) tick_after(3600001);
-    IS(now_ms() - point_states[0].at_ms > 24U * 24 * 3600 * 1000);
+    IS((uint32_t)edge_now_ms() - point_states[0].at_ms > 24U * 24 * 3600 * 1000);
 }
 
 static void no_change_or_event_is_lost_when_counters_wrap(void) {
@@ -351,6 +410,10 @@ static const struct {
     CHECK(replayed_open_request_evicts_no_session),
     CHECK(task_is_suspended_only_between_jobs),
     CHECK(reset_ends_leases_first),
+    CHECK(nested_interrupts_are_counted_and_timed_while_a_task_holds_the_lock),
+    CHECK(interrupt_count_does_not_wrap_around),
+    CHECK(only_an_allowed_interrupt_is_masked_until_its_lease_ends),
+    CHECK(firmware_without_interrupts_or_masking_does_not_support_them),
     CHECK(change_with_sequence_number_zero_is_rejected),
     CHECK(hung_or_stopped_job_misses_its_deadline),
     CHECK(lock_timeout_removes_the_waiter),
@@ -371,6 +434,7 @@ static const struct {
 
 int main(int argc, char **argv) {
     edge_begin(&desk);
+    edge_watch_interrupts(&interrupts);
     session_id = send_open(0);
     for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) {
         if (argc < 2) puts(checks[i].name);

@@ -45,11 +45,6 @@ bool edge_port_pool(uint32_t index, edge_pool *out) {
     return index < DESK_POOLS;
 }
 
-bool edge_port_interrupt(uint32_t index, edge_interrupt *out) {
-    *out = (edge_interrupt){.number = 7, .name = "timer", .count = 5, .longest_us = 9, .is_masked = desk_is_masked};
-    return index == 0;
-}
-
 bool edge_port_timer(uint32_t index, edge_timer *out) {
     *out = (edge_timer){"report", 5000, 1200};
     return index == 0;
@@ -75,8 +70,8 @@ bool edge_port_priority(uint32_t number, int32_t priority) {
     return true;
 }
 
-bool edge_port_mask(uint32_t interrupt, bool is_masked) {
-    if (!desk_controls_succeed || interrupt != 7) return false;
+bool desk_mask(uint32_t number, bool is_masked) {
+    if (!desk_controls_succeed || number != 7) return false;
     desk_is_masked = is_masked;
     return true;
 }

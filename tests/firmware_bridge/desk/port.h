@@ -15,4 +15,6 @@ extern uint32_t desk_system_calls_in_lock; /* calls of edge_port_system while th
 extern bool desk_is_reset;
 extern bool desk_is_trial; /* the image is unconfirmed */
 
+bool desk_mask(uint32_t number, bool is_masked); /* only for interrupt 7 */
+
 #endif

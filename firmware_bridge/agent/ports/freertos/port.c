@@ -147,8 +147,6 @@ bool edge_port_timer(uint32_t index, edge_timer *out) { return (void)index, (voi
 #endif
 
 bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
-bool edge_port_interrupt(uint32_t index, edge_interrupt *out) { return (void)index, (void)out, false; }
-bool edge_port_mask(uint32_t interrupt, bool is_masked) { return (void)interrupt, (void)is_masked, false; }
 
 bool edge_port_suspend(uint32_t task, bool is_suspended) {
     TaskHandle_t handle = find_handle(task);

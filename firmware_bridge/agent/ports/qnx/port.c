@@ -123,9 +123,7 @@ bool edge_port_task(uint32_t index, edge_task *out) {
 
 bool edge_port_heap(uint32_t index, edge_heap *out) { return (void)index, (void)out, false; }
 bool edge_port_pool(uint32_t index, edge_pool *out) { return (void)index, (void)out, false; }
-bool edge_port_interrupt(uint32_t index, edge_interrupt *out) { return (void)index, (void)out, false; }
 bool edge_port_timer(uint32_t index, edge_timer *out) { return (void)index, (void)out, false; }
-bool edge_port_mask(uint32_t interrupt, bool is_masked) { return (void)interrupt, (void)is_masked, false; }
 
 /* Not supported: QNX allows only debuggers to hold threads through /proc. */
 bool edge_port_suspend(uint32_t task, bool is_suspended) { return (void)task, (void)is_suspended, false; }

@@ -5,5 +5,5 @@ if(CONFIG_EDGE_AGENT)
   zephyr_library()
   zephyr_library_sources(
     port.c server.c ${agent}/agent.c ${agent}/answers.c ${agent}/buffers.c ${agent}/controls.c ${agent}/reports.c
-    ${agent}/cbor.c ${agent}/key.c ${agent}/hmac.c)
+    ${agent}/cbor.c ${agent}/key.c ${agent}/hmac.c ${agent}/interrupts.c)
 endif()

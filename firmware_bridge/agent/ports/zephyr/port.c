@@ -179,9 +179,6 @@ bool edge_port_timer(uint32_t index, edge_timer *out) {
     return true;
 }
 
-bool edge_port_interrupt(uint32_t index, edge_interrupt *out) { return (void)index, (void)out, false; }
-bool edge_port_mask(uint32_t interrupt, bool is_masked) { return (void)interrupt, (void)is_masked, false; }
-
 bool edge_port_suspend(uint32_t number, bool is_suspended) {
     k_tid_t thread = find_thread(number);
     if (thread == NULL) return false;

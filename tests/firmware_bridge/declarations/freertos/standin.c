@@ -38,6 +38,7 @@ UBaseType_t uxTimerGetReloadMode(TimerHandle_t timer) { return timer == &report;
 BaseType_t xTimerIsTimerActive(TimerHandle_t timer) { return timer->is_active; }
 
 eTaskState eTaskGetState(TaskHandle_t task) { return task->is_suspended ? eSuspended : eBlocked; }
+void vTaskDelay(TickType_t ticks) { (void)ticks; }
 void vTaskSuspendAll(void) { stopped++; }
 BaseType_t xTaskResumeAll(void) { return stopped-- > 0; }
 void desk_critical(int delta) { critical += delta; }

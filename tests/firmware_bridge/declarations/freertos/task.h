@@ -22,6 +22,7 @@ typedef struct {
 UBaseType_t uxTaskGetSystemState(TaskStatus_t *out, UBaseType_t capacity, uint32_t *total);
 void vTaskGetInfo(TaskHandle_t task, TaskStatus_t *out, BaseType_t get_free_stack, eTaskState state);
 eTaskState eTaskGetState(TaskHandle_t task);
+void vTaskDelay(TickType_t ticks);
 void vTaskSuspendAll(void);
 TickType_t xTaskGetTickCount(void);
 BaseType_t xTaskResumeAll(void);

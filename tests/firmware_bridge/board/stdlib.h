@@ -1,0 +1,1 @@
+/* The FreeRTOS kernel includes this header, and uses nothing from it. */
