@@ -33,7 +33,7 @@ from gateway.core.contracts.gated_driver import TakingOverDriver, UsesGate
 from gateway.core.contracts.precheck import PrecheckingTarget
 from gateway.core.contracts.pulses import BusyTarget, PulsingDriver
 from gateway.core.contracts.resume import ResumingDriver
-from gateway.core.contracts.shared_writes import CombiningTarget, NeighbourWritingDriver
+from gateway.core.contracts.shared_writes import BatchingTarget, CombiningTarget, NeighbourWritingDriver
 from gateway.core.discovery import DeviceDiscoveryDriver, TagDiscoveryDriver, ValueHoldingDriver
 from gateway.core.documents.document import (
     AttachingKind,
@@ -133,6 +133,7 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
     LinkDriver: (
         AdaptingDriver,
         AddressCheckingDriver,
+        BatchingTarget,
         BusyTarget,
         CombiningTarget,
         ConditionalDriver,

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import combinations
 from typing import Final
 
 from driver_conformance.adapter import OutputTag
@@ -59,6 +61,35 @@ class OutputModel:
         require(is_requested or is_start, f"{change}, which no command requested")
         if tag is not None and tag.end_value not in {None, value}:
             self._running.add(output)
+
+    def require_order(
+        self, states: Sequence[Mapping[str, object]], values: Sequence[tuple[str, Value]]
+    ) -> None:
+        """Check the order in which a command's values appear in the states that `check` gets next.
+
+        Only consecutive numbers between the first and the last value may overtake each other.
+        """
+        outputs = Counter(output for name, value in values for output in self._changes(name, value))
+        moments: dict[int, int] = {}  # by the index of the value
+        for index, (name, value) in enumerate(values):
+            is_traceable = outputs[name] == 1 and name not in self._running and self.state.get(name) != value
+            shown = [moment for moment, state in enumerate(states) if state.get(name) == value]
+            if is_traceable and shown and value != self._tags[name].start_value:
+                moments[index] = shown[0]
+        names = [name for name, _ in values]
+        may_share = [
+            type(value) in {int, float} and 0 < index < len(values) - 1 and names.count(name) == 1
+            for index, (name, value) in enumerate(values)
+        ]
+        for earlier, later in combinations(moments, 2):
+            is_allowed = moments[earlier] <= moments[later] or all(may_share[earlier : later + 1])
+            require(is_allowed, f"the value for {names[later]} overtook that for {names[earlier]}")
+
+    def other_value(self, name: str) -> Value:
+        """Return a valid value for a tag that differs from its output, if it has one."""
+        values = self._tags[name].values
+        valid = (value for value in values if self._is_within_limits(name, value))
+        return next((value for value in valid if value != self.state.get(name)), values[0])
 
     def require_written(self, values: Sequence[tuple[str, Value]]) -> None:
         """Check that the device holds the values of a confirmed command, unless they have ended by now."""

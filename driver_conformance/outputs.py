@@ -68,12 +68,16 @@ class _Sequence:
         if self._model.removed:
             await self._reload()
         await self._command_all_tags()
+        await self._command_recipes()
         await self._stack.aclose()
         await self._check()
 
-    async def _check(self, requested: Sequence[tuple[str, Value]] = ()) -> None:
-        """Check the states that the device has had since the last call."""
+    async def _check(self) -> None:
         await asyncio.sleep(_TRANSIT_S)
+        self._check_states(())
+
+    def _check_states(self, requested: Sequence[tuple[str, Value]]) -> None:
+        """Check the states that the device has had since the last call."""
         self._adapter.record_state()
         self._model.check(self._adapter.recorded_states, requested)
         self._adapter.recorded_states.clear()
@@ -151,6 +155,14 @@ class _Sequence:
     async def _command_several(self) -> None:
         await self._execute(self._choose(self._random.randint(2, 3)))
 
+    async def _command_recipes(self) -> None:
+        """Change all simple outputs with each command, in several orders. Numbers can share a request."""
+        names = [name for name, tag in self._tags.items() if tag.parts is None]
+        for order in (names, names[::-1], self._random.sample(names, len(names))):
+            if any(tag.end_value is not None for tag in self._tags.values()):
+                await self._wait()
+            await self._execute([(name, self._model.other_value(name)) for name in order])
+
     async def _command_all_tags(self) -> None:
         """Give every output a value, so that a driver cannot pass by rejecting everything."""
         result = await self._execute([(name, tag.values[0]) for name, tag in self._tags.items()])
@@ -166,7 +178,9 @@ class _Sequence:
         self.log.append(f"command {text}: {result.outcome.value} {result.reason}".rstrip())
         results = [part.result for part in result.parts] or [result]
         unsent = {Outcome.REJECTED, Outcome.EXPIRED}
-        await self._check(
+        await asyncio.sleep(_TRANSIT_S)
+        self._model.require_order(self._adapter.recorded_states, values)
+        self._check_states(
             [value for value, part in zip(values, results, strict=True) if part.outcome not in unsent]
         )
         if result.outcome.is_confirmed:

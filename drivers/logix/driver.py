@@ -22,10 +22,10 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.point import Value
 from gateway.core.ports import Sink
+from gateway.kit.batching_controller import BatchingController
 from gateway.kit.line_queue import LineQueue
 from gateway.kit.link_keys import backoff_of
 from gateway.kit.polled_controller import KEEP_ALIVE_S
-from gateway.kit.variable_controller import VariableController
 from gateway.kit.writes.commands import command_limits
 from gateway.kit.writes.write_outcome import OnSending, WriteError
 
@@ -34,7 +34,7 @@ MODE_NS: Final = 1_000_000_000  # how long the controller's mode is cached
 _CONNECT_STEPS: Final = 6  # TCP, the session, two identities and two Forward Opens
 
 
-class LogixDriver(VariableController[LogixClient, Scan, Variable]):
+class LogixDriver(BatchingController[LogixClient, Scan, Variable]):
     """The `LinkDriver` for one Logix controller."""
 
     def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
@@ -119,11 +119,35 @@ class LogixDriver(VariableController[LogixClient, Scan, Variable]):
         except (LinkError, ValueError):
             raise
         except GatewayError as error:
-            raise WriteError(
-                f"{variable}: {error}",
-                was_not_executed=isinstance(error, CipError) and error.was_not_executed,
-                is_transient=isinstance(error, CipError) and error.is_temporary,
-            ) from error
+            raise _write_error(f"{variable}: {error}", error) from error
+
+    def count_for_request(self, client: LogixClient, variables: Sequence[Variable]) -> int:
+        """Return how many of the first variables are single numbers that one request can write."""
+        return writing.writes_per_packet(variables, client.message_bytes_max) if client.has_multiple else 0
+
+    async def write_variables(
+        self, client: LogixClient, values: Sequence[tuple[Variable, Value]], sending: OnSending
+    ) -> list[WriteError | None]:
+        """Write numbers in one Multiple Service Packet, after checking their types."""
+        try:
+            async with self._writes:
+                errors = await writing.write_together(client, values, sending)
+        except (LinkError, ValueError):
+            raise
+        except GatewayError as error:
+            raise _write_error(str(error), error) from error
+        return [
+            None if error is None else _write_error(f"{variable}: {error}", error)
+            for (variable, _), error in zip(values, errors, strict=True)
+        ]
+
+
+def _write_error(reason: str, error: GatewayError) -> WriteError:
+    return WriteError(
+        reason,
+        was_not_executed=isinstance(error, CipError) and error.was_not_executed,
+        is_transient=isinstance(error, CipError) and error.is_temporary,
+    )
 
 
 def _halt_reason(client: LogixClient) -> str:

@@ -26,6 +26,7 @@ class LogixPlugin(DriverPlugin):
     optional_protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {
         "drivers.logix.assemble:LinkParts": ("ReportingLink", "ScanningLink", "SharedLineLink"),
         "drivers.logix.driver:LogixDriver": (
+            "BatchingTarget",
             "BusyTarget",
             "NamedReader",
             "OnDemandDriver",

@@ -38,6 +38,7 @@ writing:
     when: "The inhibit and the limits of a tag do not apply to a command for one of its aliases, which the gateway sees as an unrelated name."
     remedy: "Make only one of the names writable, or inhibit each of them."
   numbers, strings and arrays of numbers, with read-back: {status: done, proof: *driver}
+  the numbers of a recipe share requests: {status: done, proof: [tests/conformance/test_shared_requests.py, tests/drivers/logix/test_logix_peers.py]}
   heartbeat for the device: {status: done, proof: [tests/conformance/test_heartbeats.py]}
   timed pulses: {status: done, proof: [tests/drivers/test_controller_pulses.py]}
   a single bit, atomically: {status: done, proof: *driver}

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import math
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
 
 from drivers.logix.access import Access, builtin_template
 from drivers.logix.client import LogixClient
 from drivers.logix.variable import Variable
 from drivers.logix.wire import messages
-from drivers.logix.wire.status import PARTIAL
+from drivers.logix.wire.status import EMBEDDED_ERROR, PARTIAL, CipError
 from drivers.logix.wire.templates import Template
 from drivers.logix.wire.types import BY_CODE, BY_NAME, Atomic, split_type
 from gateway.core.encoding.float32 import SINGLE_OVER
 from gateway.core.encoding.text_codec import encode_text
-from gateway.core.point import Value
+from gateway.core.point import Value, ValueType
+
+_WRITE_OVERHEAD_BYTES: Final = 8  # in a packet: the offset, service, size of the path, type and count
 
 
 def encode(variable: Variable, value: Value) -> bytes:
@@ -79,6 +82,52 @@ async def write(
     for request in fragments:
         (await client.send(request, sending)).checked(PARTIAL)
     (await client.send(last, sending)).checked()
+
+
+def writes_per_packet(variables: Iterable[Variable], size_max: int) -> int:
+    """Return how many of the first variables are numbers that one Multiple Service Packet can write.
+
+    The packet that reads their types is smaller, and so is its response.
+    """
+    size, count = messages.MULTIPLE_BYTES, 0
+    for variable in variables:
+        if variable.type.value_type not in {ValueType.INT, ValueType.FLOAT}:
+            break
+        size += _WRITE_OVERHEAD_BYTES + len(variable.path.encode()) + BY_NAME[variable.type.name].size
+        if size > size_max:
+            break
+        count += 1
+    return count
+
+
+async def write_together(
+    client: LogixClient, values: Sequence[tuple[Variable, Value]], sending: Callable[[], None]
+) -> list[CipError | None]:
+    """Check the types of numbers with one packet, and write them with another. Return the error of each.
+
+    Raises as `prepare`, for a failed check of any of them, or for the whole packet.
+    """
+    accesses = [Access.of(variable) for variable, _ in values]
+    reads = await _send_packet(client, [messages.read(access.path, 1) for access in accesses])
+    requests = []
+    for access, (_, value), reply in zip(accesses, values, reads, strict=True):
+        field, data = split_type(reply.checked())
+        access.decoder(field, len(data), None)  # raises `TypeMismatchError`
+        requests += write_requests(access, value, field, None, client.message_bytes_max)
+    replies = await _send_packet(client, requests, sending)
+    return [CipError(reply.status, reply.extended) if reply.status else None for reply in replies]
+
+
+async def _send_packet(
+    client: LogixClient, requests: Sequence[bytes], sending: Callable[[], None] | None = None
+) -> list[messages.Reply]:
+    data = (await client.send(messages.multiple(requests), sending)).checked(EMBEDDED_ERROR)
+    with client.parsing():
+        spans = messages.split_multiple(data, len(requests))
+        return [
+            messages.parse_reply(data[start:end], request[0])
+            for request, (start, end) in zip(requests, spans, strict=True)
+        ]
 
 
 def _flatten(value: Value, dimensions: Sequence[int]) -> list[Value]:

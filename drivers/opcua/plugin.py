@@ -47,6 +47,7 @@ class OpcUaPlugin(DriverPlugin):
             "SourceFilteringLink",
         ),
         "drivers.opcua.client.driver:OpcUaClient": (
+            "BatchingTarget",
             "BusyTarget",
             "DrainingDriver",
             "FaultReportingDriver",

@@ -139,6 +139,7 @@ client:
     risk: wrong
     when: "Siblings with the same browse name are imported without a path, even if their namespaces differ. After a download, their numeric NodeIds can read and write other variables. `gateway check` names these tags. Such tags from `match` can read the sibling, but take no write."
     remedy: "Give the variables different names, or correct their `at` after each download."
+  the numbers of a recipe share requests: {status: done, proof: [tests/conformance/test_shared_requests.py, tests/drivers/opcua/client/test_opcua_client_recipes.py]}
   heartbeat for the device: {status: done, proof: [tests/conformance/test_heartbeats.py]}
   timed pulses, whose end follows the path: {status: done, proof: *downloads}
   a read-back after any Good status: {status: done, proof: *downloads}

@@ -98,6 +98,7 @@ class S7Client(AsyncClient):
         self._record: Final = record
         self._timeout_s: Final = link.timeout_ns / 1e9
         self._items_accepted = link.max_items  # lowered if the controller accepts fewer
+        self.write_items_max = wire.WRITE_ITEMS_MAX  # lowered if the controller processes fewer
         self._items_proven = 1  # the most items that a response has had
         self._counts: Final = counts
         self._line: Final = line or LineQueue("the connection", current_environment().clock)
@@ -264,14 +265,7 @@ class S7Client(AsyncClient):
                 if written and has_lost_role():
                     raise ControllerError(f"{NOT_ACTIVE}, after a partial write", Cause.FAULT)
                 try:
-                    with Attempt(self._timeout_s) as attempt:
-                        attempt.start(None if self.connection is None else self.connection.device_socket)
-                        response = await self._request(
-                            wire.write_request(self.protocol.next_reference(), item, part)
-                        )
-                    if response.get("raw_parameters", b"")[:1] != bytes([wire.WRITE]):
-                        raise LinkError("found another response, expected one to a write")
-                    self._check_return_code(response)
+                    self._check_return_code(await self._write_once([(item, part)]))
                 except LinkError as error:
                     if len(parts) > 1:
                         raise LinkError(f"{error}; a part of the value may have been written") from error
@@ -282,6 +276,42 @@ class S7Client(AsyncClient):
                             f"{rejection}, after a partial write", Cause.FAULT
                         ) from rejection
                     raise
+
+    async def write_together(
+        self, writes: Sequence[tuple[Item, bytes]], sending: Callable[[], None]
+    ) -> list[ControllerError | None]:
+        """Write several items in one request, and return the error of each that the controller has processed.
+
+        `sending()` is called just before the request.
+        """
+        if (
+            len(writes) > self._items_proven
+        ):  # a controller may ignore items, or disconnect: a read shows that
+            await self.read_items([item for item, _ in writes])
+            if len(writes) > self._items_proven:
+                raise ControllerError(
+                    f"the controller has not read {len(writes)} items at once", Cause.SETTINGS
+                )
+        async with self._line:
+            self._check_connection()
+            sending()
+            response = await self._write_once(writes)
+        codes = response["raw_data"]
+        if response["raw_parameters"][1:] != bytes([len(codes) % 256]) or not 0 < len(codes) <= len(writes):
+            raise LinkError(f"found {len(codes)} return codes, expected one for each of {len(writes)} items")
+        if len(codes) < len(writes):  # some servers ignore the items beyond their limit
+            self.write_items_max = len(codes)
+        self._counts["errors"] += any(code != wire.SUCCESS for code in codes)
+        return [None if code == wire.SUCCESS else item_error(code) for code in codes]
+
+    async def _write_once(self, writes: Sequence[tuple[Item, bytes]]) -> dict[str, Any]:
+        """Send one write request and return its response. The caller holds `_line`."""
+        with Attempt(self._timeout_s) as attempt:
+            attempt.start(None if self.connection is None else self.connection.device_socket)
+            response = await self._request(wire.write_request(self.protocol.next_reference(), writes))
+        if response.get("raw_parameters", b"")[:1] != bytes([wire.WRITE]):
+            raise LinkError("found another response, expected one to a write")
+        return response
 
     async def read_szl(self, list_id: int, index: int) -> bytes:  # type: ignore[override]  # bytes, not a struct
         """Return the first part of a system status list, with its header of 8 bytes."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from itertools import takewhile
 from typing import Final, TypeVar
 
 from drivers.s7.address import variable_at
@@ -12,6 +13,7 @@ from drivers.s7.block_lengths import BlockLengths
 from drivers.s7.client import S7Client, connect
 from drivers.s7.errors import Cause, ControllerError
 from drivers.s7.frames import describe_frame
+from drivers.s7.items import Item, writes_per_request
 from drivers.s7.link_plan import LinkPlan, Target
 from drivers.s7.mode import ModeWatch
 from drivers.s7.models import S7Link
@@ -24,12 +26,12 @@ from gateway.core.contracts.resume import ResumePositions
 from gateway.core.driver import LinkReport
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameDirection, FrameLog
-from gateway.core.point import Layout, Value
+from gateway.core.point import Layout, Value, ValueType
 from gateway.core.ports import Sink
+from gateway.kit.batching_controller import BatchingController
 from gateway.kit.expectations import ExpectedWords, UnreadableError
 from gateway.kit.link_keys import backoff_of
 from gateway.kit.reading import OnReading
-from gateway.kit.variable_controller import VariableController
 from gateway.kit.writes.commands import command_limits
 from gateway.kit.writes.write_outcome import OnSending, WriteError
 
@@ -40,7 +42,7 @@ MODE_NS: Final = 1_000_000_000  # how long the CPU mode is cached
 REJECTED_RETRY_NS: Final = 10_000_000_000  # delay before a rejected variable is requested again
 
 
-class S7Driver(VariableController[S7Client, Scan, Variable]):
+class S7Driver(BatchingController[S7Client, Scan, Variable]):
     """The `LinkDriver` for one S7 controller."""
 
     def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
@@ -217,8 +219,38 @@ class S7Driver(VariableController[S7Client, Scan, Variable]):
             await client.check_declared(variable)
             await client.write(variable, variable.encode(value), sending)
         except ControllerError as error:
-            raise WriteError(
-                f"{variable}: {error}",
-                was_not_executed=error.cause is not Cause.FAULT,
-                is_transient=error.cause is Cause.BUSY,
-            ) from error
+            raise _write_error(variable, error) from error
+
+    def count_for_request(self, client: S7Client, variables: Sequence[Variable]) -> int:
+        """Return how many of the first variables are single numbers that one request can write."""
+        numbers = takewhile(_is_number, variables[: min(client.items_max, client.write_items_max)])
+        return writes_per_request((variable.size for variable in numbers), client.pdu_length)
+
+    async def write_variables(
+        self, client: S7Client, values: Sequence[tuple[Variable, Value]], sending: OnSending
+    ) -> list[WriteError | None]:
+        """Write numbers in one Write Var job, and return the error of each."""
+        writes = [
+            (Item(variable.area, variable.db, variable.byte, variable.size), variable.encode(value))
+            for variable, value in values
+        ]
+        try:
+            errors = await client.write_together(writes, sending)
+        except ControllerError as error:
+            raise WriteError(str(error), was_not_executed=error.cause is not Cause.FAULT) from error
+        return [
+            None if error is None else _write_error(variable, error)
+            for (variable, _), error in zip(values, errors, strict=False)
+        ]
+
+
+def _is_number(variable: Variable) -> bool:
+    return variable.value_type in {ValueType.INT, ValueType.FLOAT}
+
+
+def _write_error(variable: Variable, error: ControllerError) -> WriteError:
+    return WriteError(
+        f"{variable}: {error}",
+        was_not_executed=error.cause is not Cause.FAULT,
+        is_transient=error.cause is Cause.BUSY,
+    )

@@ -47,7 +47,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
     if target is None:
         raise ValueError(f"found a write to {tag}, expected a tag with write:")
     return [
-        Step(name="request", how=f"write {item}", value=write_request(0, item, part).hex(" "))
+        Step(name="request", how=f"write {item}", value=write_request(0, [(item, part)]).hex(" "))
         for written in target.written_values(value)
         for item, part in write_items(target.variable, target.variable.encode(written), PDU_BYTES_MIN)
     ]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from drivers.s7.variable import NUMBERED_AREAS, Area, Variable, format_address
@@ -14,7 +15,8 @@ WRITE: Final = 5
 SUCCESS: Final = 0xFF
 READ_OVERHEAD_BYTES: Final = 18  # of a response with one item
 WRITE_OVERHEAD_BYTES: Final = 28  # of a request with one item
-ITEM_HEADER_BYTES: Final = 4  # of each item in a response
+ITEM_HEADER_BYTES: Final = 4  # before the data of each item
+WRITE_ITEMS_MAX: Final = 20  # as in Snap7's client, so that no CPU gets a request that is unusual for it
 JOB: Final = struct.Struct(">BB2xHHH")  # protocol id, message type, reference, parameter and data sizes
 ITEM: Final = struct.Struct(">3sBHHB3s")  # S7ANY mark, transport size, count, data block, area, address
 _S7ANY: Final = b"\x12\x0a\x10"
@@ -71,13 +73,21 @@ def read_request(reference: int, items: Sequence[Item]) -> bytes:
     return _job(reference, bytes([READ, len(items)]) + b"".join(item.encode() for item in items))
 
 
-def write_request(reference: int, item: Item, data: bytes) -> bytes:
-    """Return the PDU that writes one item."""
-    if item.bit is not None:
-        header = _DATA_BIT, 1
-    else:
+def write_request(reference: int, writes: Sequence[tuple[Item, bytes]]) -> bytes:
+    """Return the PDU that writes the data of each item."""
+    parameters, body = bytes([WRITE, len(writes)]), b""
+    for item, data in writes:
         header = (_DATA_OCTETS, len(data)) if item.area in NUMBERED_AREAS else (_DATA_BYTES, 8 * len(data))
-    return _job(reference, bytes([WRITE, 1]) + item.encode(), struct.pack(">xBH", *header) + data)
+        header = header if item.bit is None else (_DATA_BIT, 1)
+        parameters += item.encode()
+        body += bytes(len(body) % 2) + struct.pack(">xBH", *header) + data  # each starts at an even offset
+    return _job(reference, parameters, body)
+
+
+def writes_per_request(sizes: Iterable[int], pdu_bytes: int) -> int:
+    """Return how many of the first items with these sizes fit into one write request."""
+    needed = accumulate(ITEM.size + ITEM_HEADER_BYTES + size + size % 2 for size in sizes)
+    return sum(JOB.size + 2 + total <= pdu_bytes for total in needed)
 
 
 def split_results(data: bytes, count: int) -> list[bytes | int]:

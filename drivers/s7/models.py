@@ -94,7 +94,7 @@ class S7Link(Link):
         255,
         ge=1,
         le=255,
-        description="Maximum number of address ranges in one read request. The PDU size also limits it.",
+        description="Maximum number of address ranges in one request. The PDU size also limits it.",
     )
     timeout_ns: Annotated[int, Duration("50ms", "60s")] = Field(
         "2s", validate_default=True, alias="timeout", description="Response timeout."

@@ -27,6 +27,7 @@ class S7Plugin(DriverPlugin):
         "drivers.s7.assemble:LinkParts": ("ReportingLink", "ScanningLink", "SharedLineLink"),
         "drivers.s7.driver:S7Driver": (
             "AddressCheckingDriver",
+            "BatchingTarget",
             "BusyTarget",
             "NamedReader",
             "OnDemandDriver",

@@ -48,6 +48,7 @@ reading:
 writing:
   numbers, text, times, arrays, timers and counters, with read-back: {status: done, proof: *snap7}
   an array of bits keeps the neighbouring bits: {status: done, proof: *requests}
+  the numbers of a recipe share requests: {status: done, proof: [tests/conformance/test_shared_requests.py, tests/drivers/s7/test_s7_snap7.py]}
   heartbeat for the device: {status: done, proof: [tests/conformance/test_heartbeats.py]}
   timed pulses: {status: done, proof: [tests/drivers/test_controller_pulses.py, tests/drivers/s7/test_s7_snap7.py]}
   a single bit: {status: done, proof: *snap7}

@@ -212,3 +212,9 @@ class Arrival(msgspec.Struct, frozen=True, kw_only=True):
     has_own_id: bool = True  # False if the gateway generated the id, so a redelivery cannot be detected
     has_response: bool = True  # False if the sender does not learn the outcome, and so cannot retry
     is_leader_only: bool = False  # its rule has `when: leading`, so other gateways receive it too
+
+
+def skipped_result(command: Command) -> CommandResult:
+    """Return the result of a value that is not sent, because another value of its command has failed."""
+    reason = "not sent, because another value failed"
+    return command.result(Outcome.REJECTED, reason, cause=RejectionCause.SKIPPED)

@@ -124,6 +124,7 @@ class PolledController(DeviceCommands[TargetT, None], abc.ABC, Generic[ClientT, 
         )  # fmt: skip
         at_once = dict.fromkeys(devices, COMMANDS_AT_ONCE)
         commands = CommandExecutor(self, plan.targets, at_once=at_once, bounds=bounds, clock=clock)
+        self._executor: Final = commands
         self.execute, self.levels = commands.execute, commands.levels
         self.validate_command, self.written_value = commands.validate_command, commands.written_value
         self.read_now = self._polling.read_now

@@ -292,6 +292,7 @@ class Core:
         gatekeeper.inhibition, gatekeeper.send = self._overlaps.inhibition, self._overlaps.send
         gatekeeper.check_overlaps_with(self._overlaps.check_limits)
         gatekeeper.groups.check_overlaps = self._overlaps.check_group
+        gatekeeper.groups.has_overlaps = self._overlaps.has_overlaps
         make_counter_store = partial(CounterStore, clock=clock, run_in_thread=run_in_thread, launch=launch)
         self._journal = store.journal
         self._calculated: Final = CalculatedState(

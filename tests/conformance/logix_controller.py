@@ -17,12 +17,13 @@ from driver_conformance import (
 )
 from drivers.logix.tools import controller as cip
 from drivers.logix.tools.server import Session
+from drivers.logix.wire.messages import multiple, split_multiple
 from gateway.core.command import Outcome
-from tests.conformance.memory_state import pulsed, switch
+from tests.conformance.memory_state import PARAMETERS, SharedWrites, pulsed, switch
 
 NAMES = {LEVEL: "Level", FLOW: "Program:Main.Flow", SETPOINT: "Pair.Setpoint", NEIGHBOUR: "Pair.Neighbour"}
 TAGS = {"Level": "SINT", "Program:Main.Flow": "SINT", "Pair": "Pair", "Times": "INT[100]"}
-TAGS |= {"Zones": "INT[3]", "Control": "DINT", "Flags": "BOOL[32]"}
+TAGS |= {"Zones": "INT[3]", "Control": "DINT", "Flags": "BOOL[32]"} | dict.fromkeys(PARAMETERS, "INT")
 BITS = {"brake": 0, "light": 1, "horn": 9}  # of Control
 TYPES = {"Pair": {"Setpoint": "SINT", "Neighbour": "SINT"}}
 EXTREMES = {  # tag: type, address to change, value, exact value
@@ -46,6 +47,24 @@ class FaultyController(cip.Controller):
         adapter, service = self.adapter, request[0]
         if service == 0x0A and adapter.cable.line:  # no Multiple Service Packets
             return cip.response(service, b"", 0x08)
+        _, logical, data = cip.split_request(request)
+        if service == cip.MULTIPLE:
+            spans = split_multiple(data, int.from_bytes(data[:2], "little"))
+            if data[spans[0][0]] == cip.WRITE:
+                return self.write_backwards([data[start:end] for start, end in spans], room)
+        elif service in {cip.WRITE, cip.MODIFY} and not logical:
+            adapter.accepts_write(1)
+        return self.respond_to_one(request, room)
+
+    def write_backwards(self, requests, room):
+        if not self.adapter.accepts_write(len(requests)):
+            return cip.response(cip.MULTIPLE, b"", 0x15)  # too much data
+        replies = [self.respond_to_one(request, room) for request in reversed(requests)][::-1]
+        status = 0x1E if any(reply[2] for reply in replies) else 0
+        return cip.response(cip.MULTIPLE, cip.split_request(multiple(replies))[2], status)
+
+    def respond_to_one(self, request, room):
+        adapter, service = self.adapter, request[0]
         steps, logical, _ = cip.split_request(request)
         name = ".".join(map(str, steps))
         if service in {cip.READ, cip.READ_FRAGMENT} and not logical:
@@ -59,7 +78,7 @@ class FaultyController(cip.Controller):
             if service not in {cip.READ, cip.READ_FRAGMENT} and not logical:
                 adapter.record_state()
             return response
-        executes, status = adapter.write_fault or (True, 0)
+        executes, status = (False, 0x0F) if name in adapter.protected else adapter.write_fault or (True, 0)
         if executes:
             assert super().respond(request, room)[2] == 0
             adapter.writes += [(tag, self.get(at)) for tag, at in NAMES.items() if at == name]
@@ -68,11 +87,12 @@ class FaultyController(cip.Controller):
         return cip.response(service, b"", status or 0)
 
 
-class LogixController(Adapter):
+class LogixController(SharedWrites, Adapter):
     stale_after_s = 5
     timeout_fails_device = True
 
     async def start(self, stack):
+        self.start_shared_writes()
         self.controller = FaultyController(self)
         self.controller.set("Control", 0x5858)  # bits that no tag has
         self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
@@ -91,6 +111,7 @@ class LogixController(Adapter):
         return {
             SETPOINT: OutputTag.number(tags[SETPOINT], is_set_locally=True),
             NEIGHBOUR: OutputTag.number(tags[NEIGHBOUR]),
+            **{name: OutputTag.number({"at": name, "type": "INT"}) for name in PARAMETERS},
             "zone0": OutputTag.number({"at": "Zones[0]", "type": "INT"}),
             "zone1": OutputTag.number({"at": "Zones[1]", "type": "INT"}),
             "zones": OutputTag(
@@ -109,6 +130,7 @@ class LogixController(Adapter):
         get = self.controller.get
         return {
             **{tag: get(at) for tag, at in NAMES.items()},
+            **{name: get(name) for name in PARAMETERS},
             **{f"zone{n}": get(f"Zones[{n}]") for n in range(3)},
             **{f"flag{n}": get(f"Flags[{n}]") for n in range(32)},
             **{tag: bool(get("Control") >> bit & 1) for tag, bit in BITS.items()},

@@ -26,7 +26,7 @@ from drivers.opcua.security.security_policies import NONE_URI
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.core.command import Outcome
-from tests.conformance.memory_state import pulsed
+from tests.conformance.memory_state import PARAMETERS, SharedWrites, pulsed
 
 VALUE_ATTRIBUTE, DATA_TYPE_ATTRIBUTE, NAMESPACE_ARRAY, CURRENT_TIME = 13, 14, 2255, 2258
 YEAR_1601_NS = -11_644_473_599 * 10**9
@@ -77,7 +77,7 @@ class Subscription:
         return True
 
 
-class OpcUaServer(Adapter):
+class OpcUaServer(SharedWrites, Adapter):
     stale_after_s = 10
     timeout_fails_device = True
     queued_for_s = 0.9
@@ -89,10 +89,13 @@ class OpcUaServer(Adapter):
         self.queue_size_max = 1000
         self.is_flow_missing = False
         self.variables = {}
+        self.start_shared_writes()
         self.store("horn", Variant(BuiltInType.BOOLEAN, False))
         self.store("zones", Variant(BuiltInType.DOUBLE, [1.0, 1.0]))
         for element in ("zones[0]", "zones[1]"):
             self.store(element, Variant(BuiltInType.DOUBLE, 0.0))
+        for tag in PARAMETERS:
+            self.store(tag, Variant(BuiltInType.INT16, 0))
         for tag in (SETPOINT, NEIGHBOUR):
             self.set_value(tag, 0)
         for tag, (_, ordinary, extreme, _) in EXTREMES.items():
@@ -111,6 +114,7 @@ class OpcUaServer(Adapter):
     def output_tags(self):
         return super().output_tags() | {
             "horn": pulsed({"at": "nsu=urn:device;s=horn", "type": "bool"}),
+            **{name: OutputTag.number({"at": f"nsu=urn:device;s={name}"}) for name in PARAMETERS},
             "zone0": OutputTag.number({"at": "nsu=urn:device;s=zones[0]"}),
             "zone1": OutputTag.number({"at": "nsu=urn:device;s=zones[1]"}),
             "zones": OutputTag(
@@ -355,13 +359,19 @@ class Session:
         )
 
     def WriteRequest(self, request):
-        status, outcome = self.server.write_fault or (StatusCode.Good, Outcome.SENT)
-        if outcome is not Outcome.REJECTED:
-            self.server.writes += [
-                (node.node_id.identifier, node.value.value.value) for node in request.nodes_to_write
-            ]
-            self.server.record_state()
-        return None if status is None else ua.WriteResponse(results=[status] * len(request.nodes_to_write))
+        server, results = self.server, []
+        if not server.accepts_write(len(request.nodes_to_write)):
+            header = ua.ResponseHeader(service_result=StatusCode.BadTooManyOperations)
+            return ua.ServiceFault(response_header=header)
+        for node in reversed(request.nodes_to_write):
+            status, outcome = server.write_fault or (StatusCode.Good, Outcome.SENT)
+            if node.node_id.identifier in server.protected:
+                status, outcome = StatusCode.BadUserAccessDenied, Outcome.REJECTED
+            if outcome is not Outcome.REJECTED:
+                server.writes.append((node.node_id.identifier, node.value.value.value))
+                server.record_state()
+            results.insert(0, status)
+        return None if None in results else ua.WriteResponse(results=results)
 
     def CreateSubscriptionRequest(self, request):
         keep_alive_s = request.requested_publishing_interval * request.requested_max_keep_alive_count / 1000

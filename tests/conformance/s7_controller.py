@@ -3,6 +3,7 @@
 import math
 import struct
 from functools import partial
+from itertools import accumulate
 
 from driver_conformance import (
     FLOW,
@@ -17,7 +18,7 @@ from driver_conformance import (
     listen,
 )
 from gateway.core.command import Outcome
-from tests.conformance.memory_state import memory_state, pulsed, switch
+from tests.conformance.memory_state import PARAMETERS, SharedWrites, memory_state, pulsed, switch
 
 VARIABLES = {LEVEL: (1, 0), SETPOINT: (1, 2), NEIGHBOUR: (1, 3), FLOW: (2, 0), "b": (2, 1), "c": (2, 2)}
 EXTREMES = {  # tag: offset in DB1, type, bytes, exact value
@@ -28,12 +29,13 @@ EXTREMES = {  # tag: offset in DB1, type, bytes, exact value
     "too_long": (34, "String[8]", b"\x08\xffab", None),
 }
 SUCCESS, NO_OBJECT, ACCESS_DENIED, HARDWARE_FAULT = 0xFF, 0x0A, 0x03, 0x01
-SETUP, READ, BIT = 0xF0, 4, 1
+SETUP, READ, WRITE, BIT, WRONG_FRAME = 0xF0, 4, 5, 1, 0x8500
 NUMBERS = {SETPOINT: 2, NEIGHBOUR: 3, "first": 56, "second": 57}  # offsets in DB1
+NUMBERS |= {name: 44 + n for n, name in enumerate(PARAMETERS)}
 BITS = {"brake": (58, 0), "light": (58, 1), "horn": (58, 2), "lamp": (59, 0), "fan": (59, 1)}
 
 
-class S7Controller(Adapter):
+class S7Controller(SharedWrites, Adapter):
     stale_after_s = 5
     timeout_fails_device = True
 
@@ -42,6 +44,7 @@ class S7Controller(Adapter):
         self.blocks[1][24] = self.blocks[1][34] = 8
         self.blocks[1][58:60] = b"\xa8\x54"  # bits that no tag has
         self.requests = 0
+        self.start_shared_writes()
         self.cable = await Cable.forward_to(await listen(stack, self.serve), stack)
         self.resume()
 
@@ -63,6 +66,7 @@ class S7Controller(Adapter):
         return {
             SETPOINT: OutputTag.number(tags[SETPOINT], is_set_locally=True),
             NEIGHBOUR: OutputTag.number(tags[NEIGHBOUR]),
+            **{name: OutputTag.number({"at": f"DB1.DBB{NUMBERS[name]}"}) for name in PARAMETERS},
             "first": OutputTag.number({"at": "DB1.DBB56"}),
             "second": OutputTag.number({"at": "DB1.DBB57"}),
             "word": OutputTag(
@@ -174,6 +178,8 @@ class S7Controller(Adapter):
             parameters = b"\0\1\x12\x08\x12\x84\1\1\0\0\0\0"
             data = struct.pack(">BBH", SUCCESS, 9, len(record)) + record
             header = struct.pack(">BB2xHHH", 0x32, 7, reference, len(parameters), len(data))
+        elif parameters[0] == WRITE and not self.accepts_write(parameters[1]):
+            return b"\2\xf0\x80" + struct.pack(">BB2xH4xH", 0x32, 2, reference, WRONG_FRAME)
         else:
             if parameters[0] != SETUP:
                 parameters, data = parameters[:2], self.job(parameters, data)
@@ -185,7 +191,13 @@ class S7Controller(Adapter):
     def job(self, parameters, data):
         self.requests += 1
         items = [parameters[at : at + 12] for at in range(2, len(parameters), 12)]
-        results = [self.access(parameters[0], item, data) for item in items]
+        if parameters[0] == WRITE:
+            sizes = [int.from_bytes(item[4:6]) for item in items]
+            starts = accumulate((4 + size + size % 2 for size in sizes), initial=0)
+            writes = list(zip(items, starts, strict=False))
+            codes = [self.access(WRITE, item, data[start:]) for item, start in reversed(writes)]
+            return None if None in codes else b"".join(reversed(codes))
+        results = [self.access(READ, item, data) for item in items]
         if None in results:
             return None
         return b"".join(result + bytes(len(result) % 2) for result in results[:-1]) + results[-1]
@@ -199,6 +211,8 @@ class S7Controller(Adapter):
             if block == 2 and self.is_flow_missing:
                 return bytes([NO_OBJECT, 0, 0, 0])
             return struct.pack(">BBH", SUCCESS, 4, 8 * count) + self.blocks[block][offset : offset + count]
+        if any((block, offset) == (1, NUMBERS[tag]) for tag in self.protected):
+            return bytes([ACCESS_DENIED])
         executes, code = self.write_fault or (True, SUCCESS)
         if executes:
             written = data[4 : 4 + count]

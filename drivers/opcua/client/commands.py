@@ -14,17 +14,24 @@ from drivers.opcua.client.items import Item
 from drivers.opcua.client.receiving.intake import Intake
 from drivers.opcua.client.receiving.requested_reads import RequestedReads
 from drivers.opcua.client.writes.calling import MethodCaller
-from drivers.opcua.client.writes.outcomes import NOT_CONFIRMED, RejectedError, UnconfirmedError, failure_of
+from drivers.opcua.client.writes.outcomes import (
+    NOT_CONFIRMED,
+    RejectedError,
+    UnconfirmedError,
+    failure_of,
+    good_code,
+)
 from drivers.opcua.client.writes.pulsing import NodePulses
 from drivers.opcua.client.writes.writing import Writer
 from drivers.opcua.wire.status_codes import StatusCode, name_of
-from drivers.opcua.wire.values import BuiltInType
+from drivers.opcua.wire.values import BuiltInType, NodeId
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.pair.late_inhibition import is_withdrawn
 from gateway.core.point import Value
 from gateway.core.values.pulse_settings import on_time_ns
+from gateway.kit.writes.batches import BatchFailures
 from gateway.kit.writes.commands import DeviceCommands
 from gateway.kit.writes.read_back import ReadBack
 
@@ -76,17 +83,23 @@ class NodeCommands(DeviceCommands[Item, None]):
         self._pulses: Final = pulses
         self._clock: Final = clock
         self._reason_down: Final = reason_down
-        self._doubts: Final[dict[int, str]] = {}  # by `id(command)`: the status of a write that is read back
+        # by issuer and id: the status of a write that is read back
+        self._doubts: Final[dict[tuple[str, str], str]] = {}
 
-    async def with_write_status(self, command: Command, execution: Awaitable[CommandResult]) -> CommandResult:
-        """Return the result of a command. If its read-back fails, the write's status may explain that."""
+    async def with_write_status(
+        self, commands: Sequence[Command], execution: Awaitable[Sequence[CommandResult]]
+    ) -> list[CommandResult]:
+        """Return the results of commands. If a read-back fails, the write's status may explain that."""
         try:
-            result = await execution
+            results = await execution
         finally:
-            doubt = self._doubts.pop(id(command), "")
-        if doubt and result.outcome is Outcome.UNKNOWN:
-            return msgspec.structs.replace(result, reason=f"{doubt}; the value was not read back in time")
-        return result
+            doubts = [self._doubts.pop((command.issuer, command.id), "") for command in commands]
+        return [
+            msgspec.structs.replace(result, reason=f"{doubt}; the value was not read back in time")
+            if doubt and result.outcome is Outcome.UNKNOWN
+            else result
+            for result, doubt in zip(results, doubts, strict=True)
+        ]
 
     # there are no selections
     async def operate(self, command: Command, target: Item, selection: None) -> CommandResult | None:  # noqa: ARG002
@@ -115,13 +128,77 @@ class NodeCommands(DeviceCommands[Item, None]):
         write = _Write(command, target, session, route, prepared)
         if duration_ns:
             return await self._pulse(write, duration_ns)
-        result = await (self._write(write) if target.call is None else self._call(write))
+        return self._settled(write, await (self._write(write) if target.call is None else self._call(write)))
+
+    def _settled(self, write: _Write, result: CommandResult | _Doubt | None) -> CommandResult | None:
+        """Return a write's failure or result. A doubt is left to the read-back, if the tag has one."""
         if not isinstance(result, _Doubt):
             return result
-        if target not in self._read_back_ns:
+        if write.target not in self._read_back_ns:
             return result.result
-        self._doubts[id(command)] = result.result.reason
+        self._doubts[write.command.issuer, write.command.id] = result.result.reason
         return None
+
+    def fitting_count(self, targets: Sequence[Item]) -> int:
+        """Return how many of the first targets are different variables; see `BatchCommands`."""
+        nodes: set[NodeId] = set()
+        for target in targets:
+            if target.call or target.pulse or target.node is None or target.node in nodes:
+                break
+            nodes.add(target.node)
+        return len(nodes)
+
+    async def operate_batch(
+        self, commands: Sequence[Command], targets: Sequence[Item]
+    ) -> BatchFailures | None:
+        """Verify the paths, and write the values in one request; see `BatchCommands`."""
+        if (writes := await self._prepare_batch(commands, targets)) is None:
+            return None
+        for write in writes:
+            if await self._pulses.admit(write.command, write.target, 0):
+                return None
+        if any(map(self._check_late, writes)):
+            return None
+        session = writes[0].session
+        try:
+            statuses = await session.writer.write_all(
+                [write.route.node for write in writes], [write.prepared for write in writes]
+            )
+        except RejectedError:
+            return None
+        except (UnconfirmedError, *SESSION_ERRORS) as error:
+            return [failure_of(command, error) for command in commands]
+        finally:
+            for target in targets:
+                session.reads.on_write(target)
+        return [
+            self._settled(write, _result_of(write.command, status))
+            for write, status in zip(writes, statuses, strict=True)
+        ]
+
+    async def _prepare_batch(
+        self, commands: Sequence[Command], targets: Sequence[Item]
+    ) -> list[_Write] | None:
+        """Return the writes, or None after any failure. It is reported when that value is sent alone."""
+        if (session := self.session) is None:
+            return None
+        try:
+            is_certain = await session.paths.verify_output(*targets)
+            results = [
+                self._route(*pair, is_certain=is_certain) for pair in zip(commands, targets, strict=True)
+            ]
+            routes = [route for route in results if isinstance(route, Route)]
+            if len({route.node for route in routes}) < len(targets):
+                return None
+            prepared = await session.writer.prepare_all(
+                [route.node for route in routes], [command.value for command in commands]
+            )
+        except (ValueError, *SESSION_ERRORS):
+            return None
+        return [
+            _Write(command, target, session, route, variant)
+            for command, target, route, variant in zip(commands, targets, routes, prepared, strict=True)
+        ]
 
     async def precheck(self, commands: Sequence[tuple[Command, Item]]) -> CommandResult | None:
         """Wait for interrupted pulses, and verify these tags' paths. Return the first failure, or None."""
@@ -169,18 +246,12 @@ class NodeCommands(DeviceCommands[Item, None]):
         if (rejection := self._check_late(write)) is not None:
             return rejection
         try:
-            status = await session.writer.write(route.node, prepared)
+            (status,) = await session.writer.write_all([route.node], [prepared])
         except (RejectedError, UnconfirmedError, *SESSION_ERRORS) as error:
             return failure_of(command, error)
         finally:
             session.reads.on_write(target)
-        if status == StatusCode.GoodClamped:
-            return _Doubt(command.result(Outcome.SENT, _CLAMPED))
-        return (
-            _Doubt(failure_of(command, UnconfirmedError(name_of(status))))
-            if status in NOT_CONFIRMED
-            else None
-        )
+        return _result_of(command, status)
 
     async def _call(self, write: _Write) -> CommandResult:
         """Call a tag's method. The command's result contains the method's output."""
@@ -260,6 +331,17 @@ class NodeCommands(DeviceCommands[Item, None]):
     def _request_read(self, target: Item) -> None:
         if self.session is not None:
             self.session.reads.request([target])
+
+
+def _result_of(command: Command, status: int) -> CommandResult | _Doubt | None:
+    """Return what the status of a write means, or None if it confirms the value."""
+    try:
+        code = good_code(status)
+    except (RejectedError, UnconfirmedError) as error:
+        return failure_of(command, error)
+    if code == StatusCode.GoodClamped:
+        return _Doubt(command.result(Outcome.SENT, _CLAMPED))
+    return _Doubt(failure_of(command, UnconfirmedError(name_of(code)))) if code in NOT_CONFIRMED else None
 
 
 def _on_time_ns(target: Item, command: Command) -> int:

@@ -52,6 +52,7 @@ from gateway.core.ports import Sink
 from gateway.kit.connection import ClientConnection
 from gateway.kit.link_keys import backoff_of
 from gateway.kit.polling import Polling, Reading
+from gateway.kit.writes.batches import BatchExecutor
 from gateway.kit.writes.commands import CommandExecutor, command_limits
 
 COMMANDS, SELECTIONS = command_limits("opcua_client", "servers")
@@ -142,6 +143,8 @@ class OpcUaClient:
             setting="commands_at_once",
         )
         self._execute: Final = commands.execute
+        self._batches: Final = BatchExecutor(self._commands, commands, clock=clock, peer="server")
+        self.batch_length: Final = self._batches.batch_length
         self.validate_command: Final = commands.validate_command
         self.written_value: Final = commands.written_value
         self.levels: Final[Callable[[], tuple[QueueLevel, ...]]] = commands.levels
@@ -238,7 +241,15 @@ class OpcUaClient:
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Write a value or call a method. Implements `CommandTarget.execute`."""
-        return await self._commands.with_write_status(command, self._execute(command, on_sent))
+
+        async def execute() -> list[CommandResult]:
+            return [await self._execute(command, on_sent)]
+
+        return (await self._commands.with_write_status([command], execute()))[0]
+
+    async def execute_combined(self, commands: Sequence[Command]) -> Sequence[CommandResult]:
+        """Write several values in one request. Implements `BatchingTarget.execute_combined`."""
+        return await self._commands.with_write_status(commands, self._batches.execute_combined(commands))
 
     async def precheck(self, commands: Sequence[Command]) -> CommandResult | None:
         """Check that the tags' nodes are certain. See `PrecheckingTarget`."""

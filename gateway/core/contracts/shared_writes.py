@@ -1,11 +1,12 @@
-"""The optional interfaces of drivers whose writes carry several outputs, as a CAN frame does."""
+"""The optional interfaces of drivers whose writes carry several outputs, such as a CAN frame."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import NamedTuple, Protocol, TypeAlias, TypeGuard, runtime_checkable
 
 from gateway.core.command import Command, CommandResult
+from gateway.core.contracts.abilities import implements
 
 
 @runtime_checkable
@@ -22,6 +23,33 @@ class CombiningTarget(Protocol):
     async def execute_combined(self, commands: Sequence[Command]) -> Sequence[CommandResult]:
         """Send all of the commands in one write, or none of them. Return the final result of each."""
         ...
+
+
+@runtime_checkable
+class BatchingTarget(Protocol):
+    """A driver that sends consecutive numbers of a command in one request, and gets a result for each."""
+
+    def batch_length(self, commands: Sequence[Command]) -> int:
+        """Return how many of the first of these valid commands one request can carry.
+
+        They set numbers of different tags. All but the first may be for the devices of other drivers.
+        """
+        ...
+
+    async def execute_combined(self, commands: Sequence[Command]) -> Sequence[CommandResult]:
+        """Send the commands, and return the final result of each. The device may apply them in any order.
+
+        If they no longer fit one request, a failure stops the later requests.
+        """
+        ...
+
+
+SharedWriteTarget: TypeAlias = CombiningTarget | BatchingTarget
+
+
+def shares_writes(target: object) -> TypeGuard[SharedWriteTarget]:
+    """Return whether a driver has `execute_combined`."""
+    return implements(target, CombiningTarget) or implements(target, BatchingTarget)
 
 
 class Inhibit(NamedTuple):

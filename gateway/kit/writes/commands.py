@@ -185,6 +185,14 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """Discard all selections after the connection is lost."""
         self._selections.clear()
 
+    def target_of(self, command: Command) -> TargetT | None:
+        """Return a command's target, or None if it is not for a writable tag of this link."""
+        return self._targets.get((command.device, command.tag))
+
+    def slots_of(self, device: str) -> CommandSlots:
+        """Return the slots that limit a device's commands in flight."""
+        return self._slots[device]
+
     def validate_command(self, command: Command) -> str:
         """Return why the command's value is invalid, or "". Implements `ValidatingTarget`."""
         target = self._targets.get((command.device, command.tag))

@@ -56,13 +56,14 @@ async def write_outcome(
             return command.result(Outcome.UNKNOWN, f"{NOT_ACTIVE}; a part of the value was already written")
         return command.result(Outcome.EXPIRED, "the command expired while waiting for other requests")
     except (WriteError, LinkError, OSError, ValueError) as error:
-        return _failure(command, error, sent)
+        return failure_result(command, error, sent=sent)
     finally:
         QUEUE_DEADLINE.reset(token)
     return None
 
 
-def _failure(command: Command, error: Exception, sent: int) -> CommandResult:
+def failure_result(command: Command, error: Exception, *, sent: int) -> CommandResult:
+    """Return the result of a write that failed after `sent` requests that change the device."""
     reason = str(error) or type(error).__name__
     if sent > 1:
         return command.result(Outcome.UNKNOWN, f"{reason}; a part of the value was already written")

@@ -230,6 +230,12 @@ class Audit:
         with self._lock:
             self._commands.append(_line(command, result, now_ns), sync=True)
 
+    def record_all(self, commands: Sequence[Command], results: Sequence[CommandResult], now_ns: int) -> None:
+        """Durably record the acceptance or the outcomes of commands that share one request, with one sync."""
+        records = [audit_record(*pair, now_ns) for pair in zip(commands, results, strict=True)]
+        with self._lock:
+            self._commands.write(*records, sync=True)
+
     def reject(self, command: Command, result: CommandResult, now_ns: int, step: str = "") -> None:
         """Record a rejected command. It is not synced, because nothing was executed."""
         with self._lock:

@@ -15,9 +15,9 @@ from gateway.core.command import (
     CommandResult,
     Outcome,
     RejectionCause,
+    skipped_result,
 )
-from gateway.core.contracts.abilities import implements
-from gateway.core.contracts.shared_writes import CombiningTarget
+from gateway.core.contracts.shared_writes import SharedWriteTarget, shares_writes
 from gateway.core.errors import StorageError
 from gateway.core.pair.late_inhibition import (
     HOLDS_ROLE,
@@ -46,9 +46,10 @@ log = logging.getLogger("gateway.flow.gatekeeper")
 
 Progress: TypeAlias = Callable[[CommandResult], None]
 CallDriver: TypeAlias = Callable[[CommandTarget, Command, Callable[[], None]], Awaitable[CommandResult]]
-CallCombining: TypeAlias = Callable[[CombiningTarget, Sequence[Command]], Awaitable[Sequence[CommandResult]]]
+CallCombining: TypeAlias = Callable[
+    [SharedWriteTarget, Sequence[Command]], Awaitable[Sequence[CommandResult]]
+]
 
-SKIPPED: Final = rejection("not sent, because another value failed", RejectionCause.SKIPPED)
 _NOT_COMBINED: Final = rejection(
     "the values no longer fit into one write; send the command again", RejectionCause.OFFLINE
 )
@@ -105,31 +106,35 @@ class Execution:
         await self._ledger.finish(command, result)
         return result
 
-    async def run_combined(self, entries: Sequence[QueueEntry], route: CommandTarget) -> list[CommandResult]:
-        """Like `run`, for commands that share one write and have all reached their turn."""
+    async def run_combined(
+        self, entries: Sequence[QueueEntry], route: CommandTarget, still_fits: Callable[[], bool]
+    ) -> list[CommandResult]:
+        """Like `run`, for commands that share one request and have all reached their turn."""
         commands = [entry.command for entry in entries]
-        if (failure := await self._accept_all(entries, route)) is None:
+        failure = await self._accept_all(entries)
+        if failure is None and not still_fits():
+            failure = _NOT_COMBINED.result(commands[0])
+        if failure is None:
             results = await self.send(commands, route, lambda: None)
         else:
             results = _with_others_skipped(commands, failure)
-        for command, result in zip(commands, results, strict=True):
-            await self._ledger.finish(command, result)
+        await self._ledger.finish_all(commands, results)
         return results
 
-    async def _accept_all(self, entries: Sequence[QueueEntry], route: CommandTarget) -> CommandResult | None:
-        """Audit commands that share one write. Return the result of the first that must not be sent."""
+    async def _accept_all(self, entries: Sequence[QueueEntry]) -> CommandResult | None:
+        """Audit commands that share one request. Return the result of the first that must not be sent."""
         for entry in entries:
             entry.has_started = True
-            try:
-                await self._ledger.accept(entry.command)
-            except StorageError as error:
-                return audit_failure(str(error)).result(entry.command)
+        try:
+            await self._ledger.accept_all([entry.command for entry in entries])
+        except StorageError as error:
+            return audit_failure(str(error)).result(entries[0].command)
+        for entry in entries:
             self._admission.record_acceptance(entry.command)
         for entry in entries:
             if (late := entry.outdated or self._admission.recheck_after_audit(entry.command)) is not None:
                 return late.result(entry.command)
-        commands = [entry.command for entry in entries]
-        return None if can_combine(route, commands) else _NOT_COMBINED.result(commands[0])
+        return None
 
     async def abandon(
         self, command: Command, result: CommandResult, selected: OpenSelection | None
@@ -176,7 +181,7 @@ class Execution:
     ) -> list[CommandResult]:
         """Have the driver execute one write. The results are final, even if the driver raises.
 
-        Several commands must have passed `can_combine`.
+        Several commands must be a run of `SharedRequests`.
         """
         gate = self._admission.gate
         term = gate.term
@@ -192,7 +197,7 @@ class Execution:
         INHIBITION.set(late_check(gate, self._admission.inhibition))
         try:
             with awaiting_acceptance(on_accepted):
-                if len(commands) > 1 and implements(route, CombiningTarget):
+                if len(commands) > 1 and shares_writes(route):
                     returned = await self._call_combining(route, commands)
                 else:
                     returned = [await self._call_driver(route, commands[0], on_sent)]
@@ -219,17 +224,8 @@ class Execution:
         return result if result.id == command.id else msgspec.structs.replace(result, id=command.id)
 
 
-def can_combine(route: CommandTarget, commands: Sequence[Command]) -> bool:
-    """Return whether the driver `route` sends these commands in one write. A tag can be in it only once."""
-    return (
-        implements(route, CombiningTarget)
-        and len({command.target for command in commands}) == len(commands)
-        and route.can_combine(commands)
-    )
-
-
 def _with_others_skipped(commands: Sequence[Command], failure: CommandResult) -> list[CommandResult]:
-    return [failure if command.id == failure.id else SKIPPED.result(command) for command in commands]
+    return [failure if command.id == failure.id else skipped_result(command) for command in commands]
 
 
 def interrupted_result(queue_entry: QueueEntry) -> CommandResult:

@@ -33,10 +33,12 @@ def combine(identity: str, parts: Sequence[PartResult]) -> CommandResult:
     target, failed = parts[index].target, parts[index].result
     written = sum(part.result.outcome.is_confirmed for part in parts)
     reason = failed.reason if failed.reason.startswith(target) else f"{target}: {failed.reason}"
-    doubt = ", and perhaps this one" if failed.outcome is Outcome.UNKNOWN else ""
+    unknown = sum(part.result.outcome is Outcome.UNKNOWN for part in parts)
+    is_only_doubt = unknown == 1 and failed.outcome is Outcome.UNKNOWN
+    doubt = ", and perhaps this one" if is_only_doubt else f", and perhaps {unknown} more" if unknown else ""
     return CommandResult(
         id=identity,
-        outcome=Outcome.UNKNOWN if written else failed.outcome,
+        outcome=Outcome.UNKNOWN if written or unknown else failed.outcome,
         reason=f"{reason} ({written} of {len(parts)} values written{doubt})",
         cause=failed.cause,
         native=failed.native,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
@@ -19,6 +20,7 @@ from gateway.core.command import (
     PartResult,
     Policy,
     RejectionCause,
+    skipped_result,
 )
 from gateway.core.contracts.abilities import implements
 from gateway.core.contracts.precheck import PrecheckingTarget
@@ -41,10 +43,11 @@ from gateway.pipeline.commands.checks import (
     effective_ttl_ns,
     rejection,
 )
-from gateway.pipeline.commands.execution import SKIPPED, Execution, Progress, can_combine, interrupted_result
+from gateway.pipeline.commands.execution import Execution, Progress, interrupted_result
 from gateway.pipeline.commands.group_result import combine, part_id
 from gateway.pipeline.commands.ledger import Ledger
 from gateway.pipeline.commands.point_queue import QueueEntry
+from gateway.pipeline.commands.shared_requests import SharedRequests
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 from gateway.pipeline.translate.commands.command_group import ParsedGroup
 
@@ -74,6 +77,7 @@ class Groups:
         self._execution: Final = execution
         self._unfinished: Final[dict[Key, Sequence[Command]]] = {}
         self.check_overlaps: CheckGroup | None = None  # the running gateway sets `OverlapGuard.check_group`
+        self.has_overlaps: Callable[[str], bool] = lambda _target: False  # and `OverlapGuard.has_overlaps`
 
     def busy_devices(self) -> set[str]:
         """Return the devices of the accepted groups whose result is not yet audited and returned."""
@@ -202,13 +206,12 @@ class Groups:
                 results = {index: failure}
                 self._ledger.report(commands[index], failure)
                 return
-            start = 0
+            requests, start = SharedRequests(commands, admission, self.has_overlaps), 0
             while start < len(entries):
-                run = range(start, start + _run_length(commands[start:], route_of))
-                self._set_deadlines(entries[run.start : run.stop], None if start else deadline_ns)
-                if not await self._write(run, entries, route_of, results):
+                self._set_deadlines([entries[start]], None if start else deadline_ns)
+                if not (written := await self._write(start, requests, entries, route_of, results)):
                     break
-                start = run.stop
+                start += written
         finally:
             for entry in entries:
                 admission.leave(entry)
@@ -255,39 +258,42 @@ class Groups:
 
     async def _write(
         self,
-        run: range,
+        start: int,
+        requests: SharedRequests,
         entries: Sequence[QueueEntry],
         route_of: Callable[[str], CommandTarget],
         results: dict[int, CommandResult],
-    ) -> bool:
-        """Send the values with the indexes `run` in one write, and set their `results`.
+    ) -> int:
+        """Send the value with the index `start` and those that share its request, and set their `results`.
 
-        Return whether all were written.
+        Return their number if all were written, and otherwise 0.
         """
-        results.pop(run.start, None)
-        admission, first = self._admission, entries[run.start]
+        results.pop(start, None)
+        admission, first, run = self._admission, entries[start], range(start, start + 1)
         try:
             stalled = await admission.wait_for_link(first)
             route = route_of(first.command.device)
+            run = requests.next_run(start, route)
             for index in run:
                 entry = entries[index]
                 if rejected := stalled or admission.recheck(entry, route):
                     results[index] = rejected.result(entry.command)
                     await self._ledger.finish(entry.command, results[index])
-                    return False
+                    return 0
                 entry.waits_for = ""
                 entry.set_deadline(first.command.deadline_monotonic_ns)
             if len(run) == 1:
-                results[run.start] = await self._execution.run(first, route, lambda _progress: None)
+                results[start] = await self._execution.run(first, route, lambda _progress: None)
             else:
-                combined = await self._execution.run_combined(entries[run.start : run.stop], route)
+                still_fits = partial(requests.still_fits, run, route)
+                combined = await self._execution.run_combined(entries[start : run.stop], route, still_fits)
                 results.update(zip(run, combined, strict=True))
         except BaseException:
             results.update({index: interrupted_result(entries[index]) for index in run})
             raise
         for index in run:
             admission.leave(entries[index], results[index])
-        return all(results[index].outcome.is_confirmed for index in run)
+        return len(run) if all(results[index].outcome.is_confirmed for index in run) else 0
 
     def _combine(self, commands: Sequence[Command], results: Mapping[int, CommandResult]) -> CommandResult:
         """Return the group's result. Values without a result are reported as skipped."""
@@ -295,7 +301,7 @@ class Groups:
         for index, command in enumerate(commands):
             result = results.get(index)
             if result is None:
-                result = SKIPPED.result(command)
+                result = skipped_result(command)
                 self._ledger.report(command, result)
             parts.append(PartResult(command.target, result))
         return combine(commands[0].group, parts)
@@ -308,11 +314,3 @@ async def _precheck(route: PrecheckingTarget, commands: Sequence[Command]) -> Co
         log.exception("driver failed to check a command", extra={"target": commands[0].target})
         reason = f"the driver failed to check the command: {type(error).__name__}: {error}"
         return rejection(reason, RejectionCause.DEVICE).result(commands[0])
-
-
-def _run_length(commands: Sequence[Command], route_of: Callable[[str], CommandTarget]) -> int:
-    """Return how many of the first commands share one write."""
-    route, count = route_of(commands[0].device), 1
-    while count < len(commands) and can_combine(route, commands[: count + 1]):
-        count += 1
-    return count

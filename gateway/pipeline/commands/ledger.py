@@ -123,6 +123,11 @@ class Ledger:
         if waits:
             await self._run_in_thread(self._audit.sync_waiting)
 
+    async def accept_all(self, commands: Sequence[Command]) -> None:
+        """Audit the acceptance of commands that share one request. Raises `StorageError`."""
+        results = [command.result(Outcome.ACCEPTED) for command in commands]
+        await self._run_in_thread(partial(self._audit.record_all, commands, results, self._clock.wall_ns()))
+
     async def accept_group(self, commands: Sequence[Command], result: CommandResult) -> None:
         """Audit the acceptance of a command with several values. Raises `StorageError`."""
         record = group_record(commands, result, self._clock.wall_ns())
@@ -154,6 +159,18 @@ class Ledger:
                 "cannot write a command's outcome to the audit file",
                 extra=_log_fields(command, result, error),
             )
+
+    async def finish_all(self, commands: Sequence[Command], results: Sequence[CommandResult]) -> None:
+        """Like `finish`, for commands that share one request."""
+        for command, result in zip(commands, results, strict=True):
+            self.report(command, result)
+        try:
+            await self._run_in_thread(
+                partial(self._audit.record_all, commands, results, self._clock.wall_ns())
+            )
+        except StorageError as error:
+            facts = _log_fields(commands[0], results[0], error)
+            log.error("cannot write a command's outcome to the audit file", extra=facts)
 
     async def reject(
         self, command: Command, result: CommandResult, *, step: str = "", is_listed: bool = True

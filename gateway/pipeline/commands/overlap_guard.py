@@ -97,6 +97,10 @@ class OverlapGuard:
                     )
         return ""
 
+    def has_overlaps(self, target: str) -> bool:
+        """Return whether a tag's commands can set another tag, so that they must pass `send`."""
+        return self._overlaps is not None and bool(self._overlaps.of(target).all)
+
     def check_limits(self, command: Command) -> Rejection | None:
         """Return a rejection if a command would take another tag outside its limits.
 

@@ -16,7 +16,7 @@ from gateway.config.site import Site
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Operation, Outcome
-from gateway.core.contracts.shared_writes import CombiningTarget
+from gateway.core.contracts.shared_writes import SharedWriteTarget
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget
 from gateway.core.snapshot import LatestReading, Snapshot
@@ -107,7 +107,7 @@ class WriteTracker:
         return results[0]
 
     async def send_combined(
-        self, route: CombiningTarget, commands: Sequence[Command]
+        self, route: SharedWriteTarget, commands: Sequence[Command]
     ) -> Sequence[CommandResult]:
         """Like `send`, for commands that share one write."""
         with self._sending_all(commands) as results:

@@ -12,7 +12,7 @@ import pytest
 from drivers.logix.client import connect
 from drivers.logix.tools.controller import Controller
 from drivers.logix.wire.paths import parse_route
-from drivers.logix.writing import write
+from drivers.logix.writing import write, write_together
 from gateway.features.demo.ports import free_port
 from tests.drivers.logix.logix_rig import Cable, connected, link_of, reader, variable
 from tests.support.peers import require
@@ -40,6 +40,10 @@ async def exercise(client):
     values = {"Level REAL": 21.7, "Word INT": -2, "Run BOOL": True, "Big DINT[2000]": list(range(-5, 1995))}
     for text, value in values.items():
         await write(client, variable(text), value)
+    shared = {"Level REAL": 3.5, "Big[3] DINT": 77, "Big[1999] DINT": -9}
+    writes = [(variable(text), value) for text, value in shared.items()]
+    assert await write_together(client, writes, lambda: None) == [None] * 3
+    values["Level REAL"], values["Big DINT[2000]"][3], values["Big DINT[2000]"][1999] = shared.values()
     values |= {"Word.0": False, "Word.15": True} | {f"Big[{n}] DINT": n - 5 for n in range(0, 2000, 7)}
     read = reader(client, [*values, "Level DINT"])
     for _ in range(2):

@@ -37,6 +37,10 @@ class MemoryPositions(dict):
         self.update(positions)
 
 
+def _text(result):
+    return f"{result.outcome.value} {result.reason}".strip()
+
+
 class RunningDriver:
     def __init__(self, parts, clock=None):
         self.parts = parts
@@ -60,8 +64,16 @@ class RunningDriver:
             await asyncio.sleep(0.01)
 
     async def write(self, tag, value, within_s=60):
-        command = Command(
-            id="c1",
+        return _text(await self.driver.execute(self._command(tag, value, within_s), lambda: None))
+
+    async def write_all(self, values):
+        """Write the numbers in a mapping as a part of a recipe, and return the result of each."""
+        commands = [self._command(tag, value, 60) for tag, value in values.items()]
+        return list(map(_text, await self.driver.execute_combined(commands)))
+
+    def _command(self, tag, value, within_s):
+        return Command(
+            id=tag,
             device="mixer",
             tag=tag,
             value=value,
@@ -69,8 +81,6 @@ class RunningDriver:
             received_ns=0,
             deadline_monotonic_ns=self.clock.monotonic_ns() + within_s * 10**9,
         )
-        result = await self.driver.execute(command, lambda: None)
-        return f"{result.outcome.value} {result.reason}".strip()
 
     @property
     def reason(self):

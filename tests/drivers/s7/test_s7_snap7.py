@@ -8,6 +8,8 @@ import functools
 from pathlib import Path
 
 import pytest
+from snap7.server import Server
+from snap7.type import SrvArea
 
 from drivers.s7 import driver
 from gateway.core.contracts.pulses import HELD_PULSES
@@ -158,6 +160,41 @@ async def test_inputs_outputs_flags_and_single_bit_write(plc, tmp_path):
     assert (
         write[19:].hex() == "120a10010001000082" + "00000d" + "0003000101"
     )  # one bit, at bit 13 of the outputs
+
+
+@in_a_loop
+async def test_numbers_of_odd_and_even_sizes_share_requests(plc, tmp_path):
+    numbers = [row for row in VALUES if isinstance(row[1], int | float)] * 3
+    tags = {
+        f"t{n}": {"at": f"DB10.{500 + 10 * n}.0", "type": row[0], **WRITE} for n, row in enumerate(numbers)
+    }
+    tags["beyond"] = {"at": "DB10.DBW2000", "type": "int", **WRITE}
+    requests = []
+    async with proxy(plc.port, lambda request, answer: requests.append(request) or answer) as port:  # noqa: SIM117
+        async with running(parts_of(tmp_path, tags, port)) as site:
+            await site.shows(t0=0)
+            values = {f"t{n}": value for n, (_, value, _) in enumerate(numbers)}
+            assert await site.write_all(values) == ["verified"] * len(numbers)
+            for n, (_, _, data) in enumerate(numbers):
+                assert plc.send_request(f"get DB10 {500 + 10 * n} 10") == data.ljust(20, "0")
+            results = await site.write_all({"t0": 1, "beyond": 2, "t1": 3})
+    assert results == ["verified", "rejected DB10.2000.0: invalid address", "verified"]
+    assert [request[18] for request in requests if function_of(request) == 5] == [20, 19, 3]
+
+
+@in_a_loop
+async def test_python_snap7s_server_which_writes_only_the_first_item_gets_all_values(tmp_path):
+    server, memory, port = Server(log=False), bytearray(8), free_port()
+    server.register_area(SrvArea.DB, 1, memory)
+    server.start_to("127.0.0.1", port)
+    try:
+        tags = {f"t{n}": {"at": f"DB1.DBW{2 * n}", "type": "Int", "write": {}} for n in range(3)}
+        async with running(parts_of(tmp_path, tags, port)) as site:
+            await site.shows(t0=0)
+            assert await site.write_all({"t0": 1, "t1": 2, "t2": 3}) == ["sent"] * 3
+    finally:
+        server.stop()
+    assert memory.hex() == "0001000200030000"
 
 
 @in_a_loop

@@ -114,10 +114,15 @@ class ServerSession:
 
     async def send_one(self, request: Any) -> Any:
         """Send a request with one operation and return its result."""
+        return (await self.send_all(request, 1))[0]
+
+    async def send_all(self, request: Any, count: int) -> list[Any]:
+        """Send a request with `count` operations and return their results."""
         results = (await self.send(request)).results
-        if len(results) != 1:
-            raise LinkError(f"the server returned {len(results)} results for one operation")
-        return results[0]
+        if len(results) != count:
+            operations = "one operation" if count == 1 else f"{count} operations"
+            raise LinkError(f"the server returned {len(results)} results for {operations}")
+        return list(results)
 
     async def send_batched(
         self,

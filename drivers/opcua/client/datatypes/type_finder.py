@@ -6,7 +6,7 @@ The results use a session's namespace indices, so are valid only for it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Iterable, MutableMapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from drivers.opcua import structures
@@ -139,10 +139,19 @@ class TypeFinder:
 
         Raises ValueError if the server does not specify it.
         """
-        current, data_type, declared = [
-            (await self._source.read([node], attribute=attribute))[0]
+        return (await self.node_types([node]))[0]
+
+    async def node_types(self, nodes: Sequence[NodeId]) -> list[NodeType]:
+        """Like `node_type` for each of several variables, with three reads for all."""
+        columns = [
+            await self._source.read(nodes, attribute=attribute)
             for attribute in (VALUE, DATA_TYPE, VALUE_RANK)
         ]
+        return [await self._type_from(node, *row) for node, *row in zip(nodes, *columns, strict=True)]
+
+    async def _type_from(
+        self, node: NodeId, current: DataValue, data_type: DataValue, declared: DataValue
+    ) -> NodeType:
         rank, variant = declared.content, current.value
         rank = rank if isinstance(rank, int) else -1
         is_array = rank >= 0

@@ -76,11 +76,11 @@ class PathWatch:
         await self._relocate_all()
         return not await self._moved(items)
 
-    async def verify_output(self, item: Item) -> bool:
-        """Like `verify`, and meanwhile resolve the inhibited paths, which may now lead to the tag's node."""
+    async def verify_output(self, *items: Item) -> bool:
+        """Like `verify`, and meanwhile resolve the inhibited paths, which may now lead to the tags' nodes."""
         if not self._followed.locations:
-            return await self.verify([item])
-        checks = await asyncio.gather(self.verify([item]), self._check_followed(), return_exceptions=True)
+            return await self.verify(items)
+        checks = await asyncio.gather(self.verify(items), self._check_followed(), return_exceptions=True)
         for result in checks:
             if isinstance(result, BaseException):
                 raise result

@@ -112,7 +112,7 @@ class MethodCaller:
         """
         request: Any = ua.CallRequest()
         request.Parameters.MethodsToCall = [prepared]
-        result = await send(self._session, request)
+        (result,) = await send(self._session, request)
         assert item.method is not None
         argument_errors = [
             f"{parameter.name}: {name_of(status)}"

@@ -98,13 +98,20 @@ def check_status(status: int, details: Sequence[str] = ()) -> None:
         raise error("; ".join((name_of(status), *details)))
 
 
-async def send(session: ServerSession, request: Any) -> Any:
-    """Send a request with one operation and return its result.
+def good_code(status: int) -> int:
+    """Return the code of a write's good status. Raises RejectedError or UnconfirmedError for any other."""
+    if status & SEVERITY_MASK:
+        check_status(status)
+    return status & CODE_MASK
+
+
+async def send(session: ServerSession, request: Any, count: int = 1) -> list[Any]:
+    """Send a request with `count` operations and return their results.
 
     A service fault is classified by `check_status`.
     """
     try:
-        return await session.send_one(request)
+        return await session.send_all(request, count)
     except ua.UaStatusCodeError as error:
         check_status(error.code)
         raise

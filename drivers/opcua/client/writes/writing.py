@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from asyncua import ua
@@ -10,8 +11,8 @@ from drivers.opcua.client.connection.session import ServerSession, library_id
 from drivers.opcua.client.datatypes.encodable import to_variant
 from drivers.opcua.client.datatypes.library_values import library_variant
 from drivers.opcua.client.datatypes.type_finder import NodeType, TypeFinder
-from drivers.opcua.client.writes.outcomes import check_status, send
-from drivers.opcua.wire.status_codes import BAD, CODE_MASK, SEVERITY_MASK
+from drivers.opcua.client.writes.outcomes import good_code, send
+from drivers.opcua.wire.status_codes import BAD
 from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.point import Value
 
@@ -41,29 +42,41 @@ class Writer:
 
     async def prepare(self, node: NodeId, value: Value) -> ua.Variant:
         """Convert a value to the node's type. Raises ValueError if that is not possible."""
-        node_type = self._node_types.get(node)
-        if node_type is None:
-            node_type = self._node_types[node] = await self._types.node_type(node)
-        return library_variant(
-            to_variant(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
-        )
+        return (await self.prepare_all([node], [value]))[0]
+
+    async def prepare_all(self, nodes: Sequence[NodeId], values: Sequence[Value]) -> list[ua.Variant]:
+        """Like `prepare` for each of several nodes, whose types are looked up together."""
+        types = {node: self._node_types[node] for node in nodes if node in self._node_types}
+        if unknown := [node for node in nodes if node not in types]:
+            new = dict(zip(unknown, await self._types.node_types(unknown), strict=True))
+            types |= new
+            self._node_types.update(new)
+        return [
+            library_variant(to_variant(known.kind, value, is_array=known.is_array, rank=known.rank))
+            for known, value in zip(map(types.__getitem__, nodes), values, strict=True)
+        ]
 
     async def write(self, node: NodeId, prepared: ua.Variant) -> int:
         """Write a prepared value and return its good status code, which need not confirm the write.
 
         Raises RejectedError, UnconfirmedError, or a connection error.
         """
+        (status,) = await self.write_all([node], [prepared])
+        return good_code(status)
+
+    async def write_all(self, nodes: Sequence[NodeId], prepared: Sequence[ua.Variant]) -> list[int]:
+        """Write prepared values in one request, and return their statuses. Raises as `write`, for all."""
         request: Any = ua.WriteRequest()
         request.Parameters.NodesToWrite = [
             ua.WriteValue(
                 NodeId=library_id(node),
                 AttributeId=ua.AttributeIds.Value,
-                Value=ua.DataValue(Value=prepared, StatusCode=None),
+                Value=ua.DataValue(Value=variant, StatusCode=None),
             )
+            for node, variant in zip(nodes, prepared, strict=True)
         ]
-        status: int = await send(self._session, request)
-        if status & BAD:
-            self._node_types.pop(node, None)  # a program download may have changed the type
-        if status & SEVERITY_MASK:
-            check_status(status)
-        return status & CODE_MASK
+        statuses: list[int] = await send(self._session, request, len(nodes))
+        for node, status in zip(nodes, statuses, strict=True):
+            if status & BAD:
+                self._node_types.pop(node, None)  # a program download may have changed the type
+        return statuses

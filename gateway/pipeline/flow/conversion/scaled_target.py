@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from itertools import takewhile
 
 import msgspec
 
@@ -11,7 +12,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RejectionCause
 from gateway.core.contracts.abilities import implements
 from gateway.core.contracts.precheck import PrecheckingTarget
 from gateway.core.contracts.pulses import BusyTarget
-from gateway.core.contracts.shared_writes import CombiningTarget
+from gateway.core.contracts.shared_writes import BatchingTarget, CombiningTarget, shares_writes
 from gateway.core.point import Value
 from gateway.core.ports import CommandTarget, RoundingTarget, is_select_target, validate_command
 from gateway.core.values.raw_conversion import RawConversion
@@ -48,10 +49,17 @@ class ScaledTarget:
         converted = self._all_to_device_units(commands)
         return len(converted) == len(commands) and self._target.can_combine(converted)
 
+    def batch_length(self, commands: Sequence[Command]) -> int:
+        """Return how many of the first commands one request can carry; see `BatchingTarget`."""
+        if not implements(self._target, BatchingTarget):
+            return 0
+        converted = takewhile(lambda item: isinstance(item, Command), map(self._to_device_units, commands))
+        return self._target.batch_length([item for item in converted if isinstance(item, Command)])
+
     async def execute_combined(self, commands: Sequence[Command]) -> Sequence[CommandResult]:
-        """Like `execute`, for commands that `can_combine` has accepted."""
+        """Like `execute`, for commands that `can_combine` or `batch_length` has accepted."""
         converted = self._all_to_device_units(commands)
-        assert implements(self._target, CombiningTarget)
+        assert shares_writes(self._target)
         assert len(converted) == len(commands)
         results = await self._target.execute_combined(converted)
         return [self._to_tag_units(*pair) for pair in zip(commands, results, strict=True)]

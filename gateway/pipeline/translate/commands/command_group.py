@@ -20,7 +20,7 @@ from gateway.pipeline.translate.commands.command_fields import (
 
 # Limit (Commands): Values in one command over MQTT or HTTP.
 # Beyond: The command is rejected.
-VALUES_MAX: Final = 256
+VALUES_MAX: Final = 512
 _SHARED_NAMES: Final = ("device", "t", "ttl")
 _VALUE_NAMES: Final = ("device", "tag", "v", "op", "duration")
 _EXAMPLE: Final = '{"device": "oven", "tag": "sp", "v": 180}'
