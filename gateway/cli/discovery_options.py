@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Final
 
 import click
 import msgspec
@@ -15,7 +15,8 @@ import msgspec
 from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
 from gateway.config.plugins.packages import PluginError
 from gateway.pipeline.plan.plugins import drivers_with, load_driver_part
-from gateway.terminal.options import AddressOption
+
+_ADDRESS_OPTIONS: Final = frozenset({"--host", "--port", "--line", "--transport"})  # these replace a link
 
 
 def discovery() -> Discovery:
@@ -64,7 +65,7 @@ def _options(parameters: Iterable[click.Parameter]) -> Iterator[ToolOption]:
             high=_to_int(kind.max) if is_range else None,  # type: ignore[attr-defined]  # as above
             default=str(default) if _has_default(default) else "",
             is_list=option.multiple,
-            says_where=isinstance(option, AddressOption),
+            says_where=option.opts[0] in _ADDRESS_OPTIONS,
         )
 
 

@@ -208,6 +208,7 @@ class DriverPlugin:
         to them.
 
         The web console offers it if it takes `DIR LINK --out FILE` and writes a draft configuration to FILE.
+        Its options `--host`, `--port`, `--line` and `--transport` are offered in place of a link.
         """
         return None
 

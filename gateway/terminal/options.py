@@ -58,9 +58,3 @@ STOP_AFTER: Final = click.option(
     type=ParsedType("DURATION", lambda text: _parse_duration(text) / 1e9),
     help="Stop after this time, such as 20s.",
 )
-
-
-class AddressOption(click.Option):
-    """An option that specifies a device's address, for tools that can also use a link from a
-    configuration.
-    """

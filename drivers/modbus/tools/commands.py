@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from gateway.terminal.json_output import json_option
-from gateway.terminal.options import DURATION, FILE, STOP_AFTER, AddressOption, ParsedType, address
+from gateway.terminal.options import DURATION, FILE, STOP_AFTER, ParsedType, address
 from gateway.terminal.text import echo
 
 _TRANSPORTS: Final = ("tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "ascii_over_tcp")
@@ -117,22 +117,17 @@ def _link_options(command: F) -> F:
         (
             click.option(
                 "--host",
-                cls=AddressOption,
                 metavar="HOST[:PORT]",
                 help="Address of a device that is not configured: 10.0.0.12:502.",
             ),
-            click.option(
-                "--port", cls=AddressOption, metavar="PORT", help="A serial port, such as /dev/ttyUSB0."
-            ),
+            click.option("--port", metavar="PORT", help="A serial port, such as /dev/ttyUSB0."),
             click.option(
                 "--line",
-                cls=AddressOption,
                 metavar="LINE",
                 help="Settings of the serial port, such as 19200-8E1.",
             ),
             click.option(
                 "--transport",
-                cls=AddressOption,
                 type=click.Choice(_TRANSPORTS),
                 help="Default: tcp, or rtu with --port.",
             ),
