@@ -57,6 +57,7 @@ class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
     listener: ListenerLoad | None = None  # connection load, for a server that accepts connections
     is_passive: bool = False  # its devices send when they choose, so waiting for one (`unknown`) is no fault
     is_unresponsive: bool = False  # it is not up because no values arrive over its open connection
+    is_slow: bool = False  # reading each device once can take minutes, so a change does not wait for that
     # each `device/tag` that is not polled, and should have had a value by now
     overdue_tags: tuple[str, ...] = ()
     halted: Mapping[str, str] = {}  # why a program is not running, by device, or under "" for the whole link

@@ -78,7 +78,7 @@ class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
     overruns_total: int = 0  # scans skipped because the previous scan had not finished
     identity: dict[str, str] = {}  # identification reported by the device, if it is requested
     discovered_by: str = ""  # for a discovered device, the entry of `devices` that has the wildcards
-    is_waiting: bool = False  # it cannot be asked for values, and its next message is not overdue
+    is_waiting: bool = False  # its first message, or its turn on a slow bus, is not overdue yet
     is_disabled: bool = False  # it has `enabled: false`; its state is then `unknown`
 
 

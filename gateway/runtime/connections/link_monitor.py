@@ -292,6 +292,7 @@ def _paused_scans(report: LinkReport) -> int:
 def _devices(report: LinkReport, site: Site, driver: object) -> tuple[DeviceStatus, ...]:
     specs = site.devices
     only_listens = report.is_passive and report.is_up and not isinstance(driver, OnDemandDriver)
+    may_wait = only_listens or (report.is_slow and report.is_up)
     return tuple(
         DeviceStatus(
             name=device.name,
@@ -302,7 +303,7 @@ def _devices(report: LinkReport, site: Site, driver: object) -> tuple[DeviceStat
             overruns_total=device.overruns,
             identity=dict(device.identity),
             discovered_by=specs[device.name].pattern if device.name in specs else "",
-            is_waiting=only_listens and device.state == "unknown",
+            is_waiting=may_wait and device.state == "unknown",
         )
         for device in report.devices
     )
