@@ -21,7 +21,11 @@ from tests.pipeline.maps.released_maps import MAPS, RELEASED
 pytestmark = pytest.mark.slow
 
 # No source documents these values. The form names them.
-MISSING = {"j1939-genset": ["power"]}
+MISSING = {
+    "j1939-genset": ["power"],
+    "wmbusmeters-heat": ["heat output", "flow", "flow temperature", "return temperature"],
+    "wmbusmeters-water": ["flow"],
+}
 
 
 @cache
