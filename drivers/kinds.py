@@ -22,6 +22,7 @@ SHIPPED_DRIVERS: Final = (
     "http",
     "bacnet",
     "snmp",
+    "mbus",
     "text",
     "memory",
     "python",

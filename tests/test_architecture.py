@@ -245,6 +245,7 @@ def test_gateway_package_does_not_name_driver_protocols() -> None:
     assert len(kinds) > 3
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
     names[kinds.index("s7")] = r"(?<![a-z])s7(?!04)"  # neither a serial port's CS7 nor ruff's rule S704
+    names[kinds.index("mbus")] = r"(?<![a-z])m-?bus"  # not "combustion"
     pattern = re.compile("|".join([*names, *OTHER_SPELLINGS.values()]), re.IGNORECASE)
     assert lines_with(pattern, python_files("gateway")) == []
 

@@ -36,6 +36,7 @@ from drivers.iec61850.config import (
     ReportBlock,
 )
 from drivers.logix.models import LogixLink, LogixTag
+from drivers.mbus.models import MbusDevice, MbusLink, MbusTag
 from drivers.memory.models import MemoryTag
 from drivers.modbus.coding import Coding
 from drivers.modbus.config import Beat, ModbusDevice, Watch
@@ -160,6 +161,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         Iec61850Link, OsiAddress, Iec61850Device, ReportBlock, Iec61850Tag, Iec61850Write,
     ),
     ROOT / "docs/reference/snmp-keys.md": (SnmpLink, SnmpDevice, SnmpTag),
+    ROOT / "docs/reference/mbus-keys.md": (MbusLink, MbusDevice, MbusTag),
     ROOT / "docs/reference/logix-keys.md": (LogixLink, LogixTag),
     ROOT / "docs/reference/bacnet-keys.md": (BacnetLink, BacnetDevice, BacnetTag, BacnetWrite),
     ROOT / "docs/reference/s7-keys.md": (S7Link, S7Device, S7Expect, S7Tag),

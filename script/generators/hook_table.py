@@ -37,6 +37,7 @@ LINKS: list[dict[str, Any]] = [
     {"driver": "http", "url": "http://127.0.0.1:1/"},
     {"driver": "http", "listen": "127.0.0.1:0", "token_file": "secret"},
     {"driver": "iec104", "protocol": "iec101", "host": "127.0.0.1:101"},
+    {"driver": "mbus", "host": "127.0.0.1:10001"},
     {"driver": "memory"},
     {"driver": "python", "plugin": "meter"},
     {"driver": "mqtt", "url": "mqtt://127.0.0.1:1"},

@@ -28,6 +28,7 @@ CHAPTERS = {
         "drivers/rtos": "RTOS boards",
         "drivers/s7": "S7",
         "drivers/snmp": "SNMP",
+        "drivers/mbus": "M-Bus",
         "drivers/sparkplug": "Sparkplug devices",
         "drivers/text": "Text devices",
         "drivers/http": "Webhooks",

@@ -26,6 +26,7 @@ ROOT = Path(__file__).parents[2]
         "iec104",
         "iec61850",
         "logix",
+        "mbus",
         "memory",
         "modbus",
         "mqtt",

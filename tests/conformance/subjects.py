@@ -8,6 +8,7 @@ from tests.conformance.iec101_station import BalancedIec101Station, Iec101Statio
 from tests.conformance.iec104_station import Iec104Station
 from tests.conformance.iec61850_relay import PolledRelay, ReportingRelay
 from tests.conformance.logix_controller import LogixController
+from tests.conformance.mbus_meter import MbusMeter
 from tests.conformance.modbus_device import ModbusDevice
 from tests.conformance.mqtt_device import MqttSensor
 from tests.conformance.opcua_server import OpcUaServer
@@ -41,6 +42,7 @@ SHIPPED = {  # adapter, folder with quality.yaml, section
     "bacnet": (BacnetDevice, "drivers/bacnet", "conformance"),
     "bacnet-cov": (BacnetCovDevice, "drivers/bacnet", "conformance of COV"),
     "snmp": (SnmpAgent, "drivers/snmp", "conformance"),
+    "mbus": (MbusMeter, "drivers/mbus", "conformance"),
     "text": (StreamingInstrument, "drivers/text", "conformance"),
     "text-polled": (PolledInstrument, "drivers/text", "conformance with a request"),
 }

@@ -14,7 +14,7 @@ from tests.kit.simulate.simulator import COMMAND, gateway
 from tests.support.peers import free_port
 
 ROOT = Path(__file__).parents[2]
-CONFIGURED = ["bacnet", "http", "logix", "mqtt", "snmp", "text"]
+CONFIGURED = ["bacnet", "http", "logix", "mbus", "mqtt", "snmp", "text"]
 
 
 def write_sample(folder, driver, new_port=free_port):
@@ -65,7 +65,7 @@ def test_configuration_without_the_driver_is_rejected(driver):
     assert re.search(rf"found no .*driver:? {driver}", done.stderr)
 
 
-@pytest.mark.parametrize("driver", ["bacnet", "logix", "snmp", "text", "rtos"])
+@pytest.mark.parametrize("driver", ["bacnet", "logix", "mbus", "snmp", "text", "rtos"])
 def test_port_in_use_is_an_error(tmp_path, driver, taken_port):
     arguments = ["--listen", f"127.0.0.1:{taken_port}"]
     if driver in CONFIGURED:

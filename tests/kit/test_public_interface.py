@@ -82,7 +82,7 @@ def test_gateway_does_not_import_the_public_modules():
 
 
 def is_kit_only(path):
-    return (ROOT / path).is_relative_to(ROOT / "drivers/iec61850")
+    return any((ROOT / path).is_relative_to(ROOT / "drivers" / kind) for kind in ("iec61850", "mbus"))
 
 
 def private_imports(source):

@@ -36,6 +36,7 @@ _DEVICES: Final[dict[str, tuple[dict[str, Any], dict[str, Any]]]] = {
     "http": ({}, {"at": "level"}),
     "text": ({"request": "SI\r\n"}, {"at": "level"}),
     "snmp": ({}, {"at": "1.3.6.1.4.1.32473.1.0"}),
+    "mbus": ({"number": 1}, {"at": "power", "scan": "normal"}),
     "bacnet": ({"instance": 1001}, {"at": "analog-input:1"}),
     "rtos": ({}, {"at": "point:level"}),
 }

@@ -113,6 +113,7 @@ LINKS: Final[Mapping[str, Row]] = {
     "link/http": row(crash=CRASHES, others=Named(45)),
     "link/text": row(crash=CRASHES, others=Named(45)),
     "link/snmp": row(crash=CRASHES, others=Named(45)),
+    "link/mbus": row(crash=CRASHES, others=Named(45)),
     "link/s7": row(crash=CRASHES, others=Named(45)),
     "link/logix": row(crash=CRASHES, others=Named(45)),
     "link/bacnet": row(crash=CRASHES, others=Named(45)),

@@ -154,6 +154,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "py1815": Peer("py1815", Source.PYPI, "py1815"),
         "hl7": Peer("hl7", Source.PYPI, "hl7"),
         "hl7apy": Peer("hl7apy", Source.PYPI, "hl7apy"),
+        "pyMeterBus": Peer("meterbus", Source.PYPI, "pymeterbus"),
         "nodes7": Peer("tests/drivers/s7/peer", Source.NPM, "nodes7"),
         "hl7-node": Peer("tests/drivers/hl7/peer", Source.NPM, "@medplum/hl7 and node-hl7"),
         "dcmjs-dimse": Peer("tests/drivers/dicom/peer", Source.NPM, "dcmjs-dimse"),

@@ -178,6 +178,7 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
         "mqtt": {"link.url": "mqtt://127.0.0.1:6", "topic": "sensors/a"},
         "http": {"link.url": "http://127.0.0.1:8/status.json"},
         "snmp": {"link.host": "127.0.0.1:11"},
+        "mbus": {"link.host": "127.0.0.1:21", "number": "01234567"},
         "text": {"link.host": "127.0.0.1:12", "request": r"SI\r\n"},
         "memory": {},
         "python": {"link.plugin": "climate"},

@@ -1,0 +1,4 @@
+"""M-Bus without I/O: frames, telegrams, and the codes of their records.
+
+Start with `telegram.py`.
+"""
