@@ -67,7 +67,7 @@ class Bucket(msgspec.Struct, frozen=True, gc=False):
     good_ns: int = 0  # time with a good value, in nanoseconds
     states: tuple[State, ...] = ()  # states of the requested aggregate functions
     has_nan: bool = False  # whether NaN held for a part of the good time
-    is_out_of_order: bool = False  # the clock was set back across its bounds, so a counter's rise is unsure
+    is_out_of_order: bool = False  # the clock was set back, so it mixes two periods, or a counter's steps
     consumption: Consumption | None = None  # the result of `delta`, unless the query has `own_ns`
 
 

@@ -387,7 +387,9 @@ class Track:
         ):
             states = tuple(map(end_input, self._functions, states))  # a window may continue from them
         has_nan = summary.number_ns < good_ns and isinstance(summary.held, float)
-        is_out_of_order = self._order is not None and index in self._order.out_of_order
+        is_out_of_order = good_ns > length_ns or (
+            self._order is not None and index in self._order.out_of_order
+        )
         return Bucket(  # keywords would take longer than all of the above
             self.point, start_ns, end_ns, count, summary.not_good, summary.minimum, summary.maximum,
             mean, first, last, good, good_ns, states, has_nan, is_out_of_order,

@@ -88,6 +88,10 @@ def parts_spanning(
     first, last = next(firsts, None), next(lasts, None)
     if first is None or last is None:
         return []
+    for place, chunk in _following(segments, last):  # after the clock was set back, they hold in the range
+        if chunk.high_ns >= from_ns or chunk.after[0] not in runs or runs[chunk.after[0]].last_ns <= from_ns:
+            break
+        last = place
     parts: list[SegmentPart] = []
     for number in range(first[0], last[0] + 1):
         segment, segment_index = segments[number]
@@ -96,6 +100,14 @@ def parts_spanning(
         if start < end:
             parts.append(SegmentPart(segment, segment_index, start, end))
     return parts
+
+
+def _following(segments: IndexedSegments, place: tuple[int, int]) -> Iterator[tuple[tuple[int, int], Chunk]]:
+    """Yield each chunk after the one with this segment and chunk number, after its own."""
+    for number in range(place[0], len(segments)):
+        chunks = segments[number][1].chunks
+        for chunk_no in range(place[1] + 1 if number == place[0] else 0, len(chunks)):
+            yield (number, chunk_no), chunks[chunk_no]
 
 
 def _touching(

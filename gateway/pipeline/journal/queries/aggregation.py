@@ -221,8 +221,10 @@ class LaneAggregation:
     def _find_ended(self, initial: list[Sample]) -> Generator[None, None, None]:
         """Find the values that ended before the spans, if a later run may have events that old."""
         from_ns = self._spans.from_ns
-        epoch = next((epoch for epoch, gap in self._downtimes.items() if gap.to_ns >= from_ns), None)
-        if epoch is None:
+        later = (
+            at for at, gap in self._downtimes.items() if min(gap.to_ns, self._runs[at].last_ns) >= from_ns
+        )
+        if (epoch := next(later, None)) is None:
             return
         times = [sample.time_ns for sample in initial if sample.key[0] >= epoch]
         oldest_ns = min([from_ns, *times, *lowest_times(self._parts, epoch)])

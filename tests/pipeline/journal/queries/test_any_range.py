@@ -8,6 +8,7 @@ import pytest
 
 from gateway.core.quality import BAD, COMM_LOST, GOOD, UNCERTAIN
 from gateway.pipeline.journal import segment_index
+from gateway.pipeline.views.history import span_quality
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS, N
 
@@ -16,8 +17,8 @@ pytestmark = pytest.mark.slow
 SPAN_NS = 4 * SECOND_NS
 
 
-def record(chance: random.Random) -> HistoryModel:
-    past, moves = HistoryModel(), ["scan", "lost", "event", "restart", "seal"]
+def record(chance: random.Random, *more: str) -> HistoryModel:
+    past, moves = HistoryModel(), ["scan", "lost", "event", "restart", "seal", *more]
     weights = [chance.choice([1, 4]) for _ in moves]
     for number, move in enumerate(chance.choices(moves, weights, k=chance.randint(3, 20))):
         columns = (chance.choice([0, 1, 1]),)
@@ -30,6 +31,8 @@ def record(chance: random.Random) -> HistoryModel:
             past.put(PUMP, [float(number)], columns=columns, source_ns=source_ns)
         elif move == "restart":
             past.restart(chance.choice([0, 2, 9]) * SECOND_NS)
+        elif move == "slow boot":
+            past.restart(chance.choice([-5, -20]) * SECOND_NS)
         else:
             past.bench.journal.seal(N)
         past.wait(chance.choice([0 if move == "restart" else 1, 1, 6]) * SECOND_NS)
@@ -60,3 +63,19 @@ def test_every_range_matches_the_model(seed: int, monkeypatch: pytest.MonkeyPatc
             for key, (count, not_good, good_ns, area) in model.items()
             if from_ns <= key[1] < to_ns and (count or not_good or good_ns)
         }, (from_ns, to_ns)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_good_span_has_one_period_although_the_clock_was_set_back(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    chance = random.Random(seed)
+    monkeypatch.setattr(segment_index, "CHUNK_BYTES", chance.choice([1, 1, 300, 1000]))
+    past = record(chance, "slow boot")
+    for from_ns in range(past.runs[0][1] - 5 * SPAN_NS, past.runs[0][1] + 10 * SPAN_NS, SPAN_NS):
+        to_ns = from_ns + chance.choice([1, 1, 20]) * SPAN_NS
+        for row in past.query(from_ns=from_ns, to_ns=to_ns, every_ns=SPAN_NS):
+            if span_quality((), row) == "good":
+                _, _, good_ns, area = past.aggregate(row.point.name, row.start_ns, row.end_ns)
+                assert row.good_ns == SPAN_NS <= good_ns
+                assert good_ns > SPAN_NS or row.mean == pytest.approx(area / good_ns)
