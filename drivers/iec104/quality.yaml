@@ -138,15 +138,14 @@ controlled station:
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "rejected, or confirmed without setting the gateway's clock", proof: *served}
   the time of a control centre for its events and commands: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_group_clock.py]}
-  the newest event of a device's tag is valid after an outage with a restart: {status: done, how: "the DNP3 server shares the code", proof: [tests/drivers/iec104/serving/test_iec104_outages.py::test_the_newest_event_is_valid_after_an_outage_with_a_restart]}
-  the same for calculated tags, and after a crash early in the outage:
+  the newest event of any tag is valid after an outage with a restart or a crash: {status: done, how: "the DNP3 server shares the code", proof: [tests/drivers/iec104/serving/test_iec104_outages.py::test_the_newest_event_is_valid_after_an_outage_with_a_restart]}
+  the same after a crash just after the outage began:
     status: todo
     kind: defect
     risk: wrong
-    when: "If the gateway crashes in the first minute of a device's outage, the replayed events may be older than the invalid one, with no later event. A log that is sorted by time then ends as invalid. For a calculated tag, any restart during the outage can cause this. This also applies to the DNP3 server."
+    when: "If the gateway crashes in the first two seconds of a device's outage, the replayed events may be older than the invalid one, with no later event. A log that is sorted by time then ends as invalid. This also applies to the DNP3 server."
     remedy: "Interrogate the gateway, or read the log in the order of arrival."
-    why: "outages are saved once a minute and at a stop, and an unchanged result is not repeated"
-    proof: [tests/drivers/iec104/serving/test_iec104_outages.py::test_the_newest_calculated_event_is_valid_after_an_outage_with_a_restart]
+    why: "an outage is saved within a second, but not in the commit of its events"
   bad points keep their last values: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py, tests/system/protocols/test_iec104_server.py]}
   changes of a cyclic value while its station flags it as invalid: {status: done, proof: [tests/drivers/iec104/serving/test_iec104_last_values.py::test_changes_of_a_flagged_cyclic_value_pass_only_to_the_centre]}
   reset process: {status: done, how: "rejected, or accepted with qualifier 1", proof: *served}

@@ -46,6 +46,7 @@ class CalculatedState(MonitoredPart):
         self._committed: Final = CommittedCounts(hub.run_id)
         self._has_prev = False  # a total or a latch
         self._may_count_unsaved = False
+        self._lost: set[str] = set()  # the devices with their own times
         records = counters.read()
         saved_counts = with_gap_of_restore(continued(records, store.journal.positions))
         self._has_disk_failed = store.is_live_only
@@ -129,6 +130,10 @@ class CalculatedState(MonitoredPart):
         if self.is_started:
             self._counters.expect_final_save(is_expected=self._has_totals and self._may_count_unsaved)
         self._commit_edges()
+        lost = {outage.tag for outage in self._hub.source_times.outages()}
+        if not lost <= self._lost:  # after a crash, a valid event must still follow the invalid one
+            self._counters.save_next()
+        self._lost = lost
         self._counters.maintain(self._counts)
         self._refresh_quality()
         self.spans.maintain()

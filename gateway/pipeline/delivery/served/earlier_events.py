@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -13,7 +13,7 @@ from gateway.aio.tasks.threads import Worker
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.formatting import format_count
-from gateway.core.point import INTERNAL_PREFIX
+from gateway.core.point import INTERNAL_PREFIX, Layout
 from gateway.core.quality import NOT_YET_READ
 from gateway.core.snapshot import reading_of
 from gateway.disk.filesystem import FileSystem
@@ -24,6 +24,7 @@ from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.event_routes import EventRoutes
 from gateway.pipeline.delivery.served.set_aside import Origin, SetAsideEvents
 from gateway.pipeline.delivery.served.stored_tables import Reference
+from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
@@ -151,6 +152,7 @@ class EarlierEvents:
                 create = partial(ReplayedStates, self._hub, self._clock, feed.wake)
                 self._replayed[consumer] = feed.use_replayed_states(create)
                 feed.lost_ns = {outage.tag: int(outage.value) for outage in self._hub.source_times.outages()}
+                feed.lost_ns |= _lost_results(self._hub.calculated_plan, feed.lost_ns)
         if consumer not in self._relays:
             self._relays[consumer] = feed.relay = Relay(
                 consumer.split(" ", 2)[2],
@@ -302,3 +304,13 @@ class EarlierEvents:
 
 def _label(origin: Origin) -> str:
     return f"{origin.stream.strip()} (address table {origin.table[:6]})"
+
+
+def _lost_results(plan: VirtualPlan | None, lost_ns: Mapping[str, int]) -> dict[str, int]:
+    """Return the start of the last outage among the devices behind each calculated tag, by its name."""
+    results = {}
+    for point in plan.points if plan and lost_ns else ():
+        devices = lost_ns.keys() & {source.device for source in point.sources if isinstance(source, Layout)}
+        if devices:
+            results[point.shown.point.name] = max(lost_ns[device] for device in devices)
+    return results

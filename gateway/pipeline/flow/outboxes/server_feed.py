@@ -94,7 +94,9 @@ class ServerFeed(DeliveryQueue):
         self.configured_at: Position | None = None  # the last record before the start or the last reload
         # Up to here, the second lane may have events of points that are urgent now. Nothing overtakes them.
         self.ordered_until: Position | None = None
-        self.lost_ns: Mapping[str, int] = {}  # by device: an outage that began before this feed
+        self.lost_ns: dict[
+            str, int
+        ] = {}  # by device or calculated tag: an outage that began before this feed
         self.overflows = 0  # of the devices whose events it has
         self.on_start: Callable[[str, bool], bool] = lambda _host, _is_listed: False  # see `start_for`
         self.is_confirmed: Callable[[DeliveryEntry], bool] | None = None  # by the address from `start_for`
@@ -298,9 +300,10 @@ class ServerFeed(DeliveryQueue):
         if names is None:
             names = self._names[layout] = [point.name for point in layout.points]
             for point in layout.points if self.lost_ns else ():
-                if point.device in self.lost_ns and point.name not in self._lost_before:
+                lost_ns = self.lost_ns.get(point.name) or self.lost_ns.get(point.device)
+                if lost_ns and point.name not in self._lost_before:
                     self._lost_before.add(point.name)
-                    self._invalid_ns[point.name] = self.lost_ns[point.device]
+                    self._invalid_ns[point.name] = lost_ns
         return names
 
     def _rows_of(self, batch: Batch, position: Position) -> Iterator[tuple[str, _Row]]:

@@ -141,6 +141,10 @@ class SourceTimes:
             if time_ns:
                 yield Count(tag=device, of=_OUTAGE, value=time_ns)
 
+    def lost_ns(self, device: str) -> int:
+        """Return when a device was lost if the previous run ended during that outage, or else 0."""
+        return self._lost_ns.get(device, 0)
+
     def restore(self, counts: Iterable[Count]) -> None:
         """Restore the `outages` of the previous run from the saved counts."""
         self._lost_ns.update({count.tag: int(count.value) for count in counts if count.of == _OUTAGE})

@@ -19,7 +19,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.engine import Calculator
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
-from gateway.pipeline.flow.calculated.formulas import Known
+from gateway.pipeline.flow.calculated.formulas import UNKNOWN, Known
 from gateway.pipeline.flow.calculated.instants import event_at
 from gateway.pipeline.flow.calculated.replay.backlog import date_by_arrival
 from gateway.pipeline.flow.calculated.replay.counting import take_uncounted
@@ -79,6 +79,12 @@ class Replay:
                 for row, leaf in self._leaves_of(batch):
                     leaf.track.add_current(batch, row, leaf.column)
                     leaf.track.lose(batch.received_ns)  # its earlier changes were not recorded
+
+    def resume_outages(self, lost_ns: Callable[[str], int]) -> None:
+        """Record the bad results with which the previous run ended, so that a valid one follows them."""
+        for result in (result for results in self.graph.results.values() for result in results.values()):
+            if at_ns := max([lost_ns(leaf.layout.device) for leaf in result.leaves], default=0):
+                result.track.insert(Change(at_ns, UNKNOWN))
 
     def expect_backlog_first(self, layout: Layout) -> None:
         """Take the events that precede the current values of a followed layout for past ones."""
