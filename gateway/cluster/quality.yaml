@@ -163,9 +163,10 @@ a redundant pair:
   it shares all of them:
     status: todo
     kind: defect
-    risk: wrong
-    when: "The gateways do not share sliding windows of other spans, or more than 60 finished spans with `late`. In time that the partner has counted, a late event changes only `min` and `max`."
+    risk: lost
+    when: "The gateways do not share sliding windows of other spans, which are partial until the new gateway has all of these. Nor do they share more than 60 finished spans with `late`. In time that the partner has counted, a late event changes only `min` and `max`."
     remedy: "Use a shared link if the device allows it, so that both gateways read the input."
+    proof: [tests/pipeline/windows/test_shared_past.py::test_a_window_of_spans_is_marked_until_the_new_gateway_has_all_of_them]
   totals of spans are uncertain while they may be outdated: {status: done, proof: [tests/features/redundancy/test_pair_figures.py]}
   the system alarms of a replaced gateway end at receivers: {status: done, proof: [tests/simulation/gateway/test_pair_life.py, tests/features/redundancy/test_pair_figures.py]}
   so do all its other alarms: {status: done, how: "through the list of active alarms", proof: [tests/features/alarms/test_receivers.py::test_the_list_ends_a_system_alarm_of_which_the_gateway_has_no_record]}
@@ -185,11 +186,12 @@ a redundant pair:
     when: "Around a takeover or reload, and without a majority, receivers get [the readings of both gateways](pair-rules.md#overlapping-readings). They have different times, and are not recognised as duplicates."
     remedy: "Use counters instead of adding up messages, and give records a serial number."
   a span has one result although the gateways are separated:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
-    when: "A span can get two results if the gateways are separated at its end, or the active one fails just then. The next `delta` can repeat a part of the increase."
-    remedy: "Keep one result for each timestamp. For billing, use the meter's own readings."
+    when: "A span can get two results if the gateways are separated at its end, or the active one fails just then. The next `delta` continues from the later result."
+    remedy: "Keep the last result for each timestamp."
+    why: "the standby cannot know whether its silent partner has published the span, and silence would lose it"
+    proof: [tests/pipeline/windows/test_shared_past.py::test_the_second_result_of_a_span_adds_up_with_the_next_ones]
   a pulse ends without a majority:
     status: exempt
     risk: write

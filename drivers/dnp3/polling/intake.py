@@ -173,6 +173,7 @@ class Intake:
         batches = self.gathered.batches(received_ns=received_ns, monotonic_ns=monotonic_ns)
         for batch in batches if self._doubtful else ():
             if batch.cause is not BatchCause.EVENT:
+                batch.is_redelivered = not self._doubtful.isdisjoint(columns_of(batch))
                 pairs = zip(columns_of(batch), batch.quality_column(), strict=True)
                 batch.quality = tuple(
                     [q.as_possible_repeat(old) if at in self._doubtful else old for at, old in pairs]

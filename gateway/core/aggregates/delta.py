@@ -195,6 +195,8 @@ def _join(older: Delta, newer: Delta) -> Delta:
         older = replace(_carried(older), is_doubtful=older.is_doubtful, is_anchored=older.is_anchored)
     if is_stale:
         older.gap += older.rise - older.estimated - before + newer.gap
+    elif not before:  # the readings of this period may have been buffered, and be part of that gap
+        older.gap += newer.gap
     _add_period(older, newer)
     older.added += newer.added
     older.has_value |= newer.has_value
@@ -439,11 +441,6 @@ def proven_rise(state: Any, steps: int = 1) -> float:
         counted = delta.rise
     average = counted / (1 + -(-delta.gap_spans // steps)) if delta.gap_spans else 0
     return float(max(counted - delta.gap, average, key=abs))
-
-
-def has_open_jump(state: Any) -> bool:
-    """Return whether a later reading may undo a jump."""
-    return not is_plain(state) and bool(unpack(state).meter.levels)
 
 
 def has_open_drop(state: Any) -> bool:

@@ -17,8 +17,8 @@ class Windows(Protocol):
     meter_layouts: Collection[Layout]  # their batches go to `before`
     counted_inputs: Collection[str]  # the tags of which a repeated reading would count twice
 
-    def connect(self, image: Callable[[], Image], proven: Callable[[str, Value], Value]) -> None:
-        """Set the functions that return the current image, and what is proven of a tag's value."""
+    def connect(self, image: Callable[[], Image]) -> None:
+        """Set the function that returns the current image."""
         ...
 
     def proven(self, name: str, value: Value) -> Value:

@@ -57,12 +57,13 @@ queries:
     remedy: "[Leave out that day](../operate/consumption.md#entries)."
     why: "those releases located a correction only by its wall-clock time"
   restarts, old events and quiet devices give the same spans in any range: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py, tests/pipeline/journal/columnar/test_events_after_restart.py::test_no_range_changes_a_span_before_or_after_compaction]}
+  a span that mixes two periods after the clock was set back is partial: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
   old events give the same spans in any range although the clock was set back:
     status: todo
     kind: defect
     risk: wrong
-    when: "After the clock was set back, spans with old events can have different results depending on the range of the query."
-    remedy: "Query a range that covers all of the repeated time."
+    when: "In time that the clock has shown twice, a short query can return only one of the two periods, as good. Rarely, it holds an old event there in place of the tag's value."
+    remedy: "Query a range that covers all of the repeated time. Spans that mix both periods are then partial."
     why: "runs that overlap in time are read only where they have timestamps in the range"
   aggregates of a tag that has not changed for longer than keep: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py]}
   consumption is right or marked, from values and from hourly aggregates: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py]}
@@ -97,7 +98,7 @@ queries:
     status: todo
     kind: defect
     risk: wrong
-    when: "Around a step of the clock, the aggregates `good`, `delta` and `starts` [can be wrong](history-queries.md#limits)."
+    when: "Around a step of the clock, the aggregate `good` [can be wrong](history-queries.md#limits)."
     remedy: "Keep the clock synchronised, so that it does not step."
 
 served addresses:
@@ -141,12 +142,13 @@ records and rows:
     proof:
       - tests/features/records/test_recorder.py::test_an_interrupted_cycle_is_dropped_only_with_proof_and_otherwise_marked
       - tests/system/test_common_limits.py::test_a_unique_serial_number_stores_an_interrupted_cycle_once
-  calculations mark what includes a possible repeat:
-    status: todo
-    kind: defect
+  totals and counts mark what includes a possible repeat: {status: done, proof: [tests/pipeline/windows/test_doubtful_input.py::test_counts_of_a_possible_repeat_are_marked, tests/pipeline/flow/calculated/test_interrupted_instants.py]}
+  servers mark a possible repeat:
+    status: exempt
     risk: wrong
-    when: "A total, window or calculated tag counts a record that is marked `possible-repeat` like any other, and its result is good. Servers show that record as good too."
-    remedy: "Use a counter with `on: change`, whose repeats are dropped, or count in the receiver."
+    when: "Servers show a value that is marked `possible-repeat` as good, so a client that counts their events can count it twice."
+    remedy: "Serve a total, whose doubtful steps are marked."
+    why: "the value is right, and the flags of these protocols would make a client discard it"
   every trigger is seen without a handshake:
     status: exempt
     risk: lost

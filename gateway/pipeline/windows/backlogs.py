@@ -1,4 +1,4 @@
-"""Recognises the readings that a device or a broker has buffered, and delivers after an outage or a silence.
+"""Recognises the readings that a device or a broker has buffered, and delivers after an outage or a stall.
 
 They become current one after the other, so a counter takes their steps in a later span than their own.
 All times are monotonic.
@@ -13,14 +13,18 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 from gateway.pipeline.windows.running import RunningTag
+from gateway.pipeline.windows.saved import NEVER_NS
 
 IN_TRANSIT_NS: Final = NS_PER_S  # a reading that is at most this old has not been buffered
+_SAME_NS: Final = 1_000_000  # events that replace each other at once are a nanosecond apart
+_WEIGHTED: Final = frozenset({"mean", "std", "percentile", "total", "hours", "share", "slope", "until"})
 
 
 class _Backlog(msgspec.Struct):
     since_ns: int  # the time of its first reading
     checked_ns: int  # when it was last seen to catch up
     lag_ns: int  # at that time
+    is_first_old: bool = True  # the first reading may be an old state, and no more may follow
 
     def continues(self, dated_ns: int, now_ns: int) -> bool:
         """Return whether a reading belongs to it. A lag that does not shrink is that of a slow clock."""
@@ -35,38 +39,47 @@ class _Backlog(msgspec.Struct):
 class Backlogs:
     """The backlogs of one source, by column."""
 
-    __slots__ = ("arrived_ns", "open", "unmarked")
+    __slots__ = ("lags", "open", "unmarked")
 
     def __init__(self) -> None:
         self.open: Final[dict[int, _Backlog]] = {}
-        self.arrived_ns: Final[dict[int, int]] = {}  # of each column's last reading that was a span old
+        self.lags: Final[dict[int, tuple[int, int]]] = {}  # the arrival and the lag of a recent reading
         # By column and the start of a span: the end of the last buffered row, and `_Backlog.since_ns`.
         self.unmarked: Final[dict[tuple[int, int], tuple[int, int]]] = {}
 
     def begin(self, column: int, dated_ns: int, now_ns: int) -> None:
         """Record the first reading after an outage or a start."""
         self.open.pop(column, None)
+        self.lags[column] = now_ns, now_ns - dated_ns
         if now_ns - dated_ns > IN_TRANSIT_NS:
             self.open[column] = _Backlog(dated_ns, now_ns, now_ns - dated_ns)
 
-    def add_old(self, column: int, *, dated_ns: int, now_ns: int, latest_ns: int, span_ns: int) -> None:
-        """Record a reading that is over a span old. After as long a silence, it begins a backlog."""
-        if now_ns - max(latest_ns, self.arrived_ns.get(column, latest_ns)) > span_ns:
-            self.begin(column, dated_ns, now_ns)
-        self.arrived_ns[column] = now_ns
+    def check_lag(self, column: int, dated_ns: int, now_ns: int) -> None:
+        """Begin a backlog if the lag has grown. A slow clock or a regular upload shifts all spans alike."""
+        lag_ns = now_ns - dated_ns
+        checked_ns, usual_ns = self.lags.get(column, (None, 0))
+        if checked_ns is not None and now_ns - checked_ns < IN_TRANSIT_NS:
+            return
+        self.lags[column] = now_ns, lag_ns
+        if lag_ns > usual_ns + IN_TRANSIT_NS and column not in self.open:
+            self.open[column] = _Backlog(dated_ns, now_ns, lag_ns, is_first_old=False)
 
     def add(
         self, column: int, tags: Sequence[RunningTag], *, dated_ns: int, now_ns: int, row_ns: int
     ) -> None:
         """Record a reading of an `open` column, which takes effect at `row_ns`."""
         backlog = self.open[column]
-        if dated_ns == backlog.since_ns:  # the first one may be an old state, and no more may follow
+        if dated_ns == backlog.since_ns and backlog.is_first_old:
             return
         if not backlog.continues(dated_ns, now_ns):
             del self.open[column]
             return
         for tag in tags:
-            if tag.function.carry is not None and (dated_ns < tag.begins_ns or tag.sliding is not None):
+            step_ns = (now_ns - tag.begins_ns) // len(tag.partials) if tag.partials else NEVER_NS
+            if tag.function.carry is None:
+                is_moved = row_ns - max(dated_ns, tag.begins_ns) > _SAME_NS
+                tag.is_partial |= is_moved and tag.tag.function in _WEIGHTED
+            elif dated_ns < tag.begins_ns or now_ns - dated_ns > step_ns:
                 tag.is_partial = True
                 self.unmarked[column, tag.begins_ns] = row_ns + 1, backlog.since_ns
 

@@ -38,10 +38,13 @@ class Continuation:
         self._sources: Final = sources
         self.kept = kept
         self.rewound: Final[set[tuple[Layout, int]]] = set()  # their history has a scaling that was undone
+        # The inputs of new counters. Without a saved reading, a dropout across a crash would count.
+        self.unread_counters: set[Layout] = set()
 
     def adopt(self, before: Continuation, at: Resumption) -> None:
         """Carry over the state of unchanged tags after a reload."""
         self.kept, monotonic_ns = before.kept, at.monotonic_ns
+        self.unread_counters = before.unread_counters
         previous = {
             (group.plan.identity, key.identity): (group, column, key)
             for group in before._groups
@@ -74,6 +77,7 @@ class Continuation:
             self.kept.add(device, [tag for tag in tags.values() if (device, tag.tag) in previous])
         for group in self._groups:
             self._adopt_group(group, origins.get(group), at)
+            self.unread_counters |= _counter_inputs(group.plan, origins[group][1] if group in origins else ())
 
     def _rewind(self, plan: WindowGroup, saved: Mapping[int, SavedTag]) -> list[int]:
         """Return the columns that return to an earlier scaling. See `KeptSpans.rescale`."""
@@ -171,10 +175,10 @@ class Continuation:
                 ]
             if recorded:
                 on_crash(group, saved_by_column, at)
-            group.resume(
-                stored.of_group(plan, saved_by_column),
-                at._replace(from_history=recorded, is_behind=has_crashed and group not in committed),
-            )
+            tags = stored.of_group(plan, saved_by_column)
+            is_behind = has_crashed and group not in committed
+            group.resume(tags, at._replace(from_history=recorded, is_behind=is_behind))
+            self.unread_counters |= _counter_inputs(plan, [at for at in tags if tags[at].saved.state])
             # After the clock was set back, a backfill finds no gap.
             is_set_back = at.stopped_ns > at.wall_ns and isinstance(group, SpanGroup)
             for column in range(len(plan.tags)) if is_set_back else returned:
@@ -189,6 +193,12 @@ class Continuation:
             if last is not None and not plan.so_far:
                 last.time_quality = SPAN_START
                 yield last
+
+
+def _counter_inputs(plan: WindowGroup, without: Container[int]) -> set[Layout]:
+    """Return the inputs of the `delta` tags of a group, except for some columns."""
+    tags = enumerate(plan.tags)
+    return {plan.sources[tag.source] for at, tag in tags if tag.function == "delta" and at not in without}
 
 
 def _for_current_inputs(plan: WindowGroup, tags: Mapping[int, SavedTag]) -> dict[int, SavedTag]:

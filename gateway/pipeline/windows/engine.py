@@ -28,7 +28,7 @@ from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
-from gateway.pipeline.windows.plan import READING_FUNCTIONS, WindowGroup, WindowPlan
+from gateway.pipeline.windows.plan import COUNTING_FUNCTIONS, READING_FUNCTIONS, WindowGroup, WindowPlan
 from gateway.pipeline.windows.proven_values import ProvenValues
 from gateway.pipeline.windows.reloading import moved_results
 from gateway.pipeline.windows.saved import (
@@ -49,7 +49,6 @@ from gateway.pipeline.windows.saved import (
     with_committed,
 )
 from gateway.pipeline.windows.scans import LATE_NS, Source
-from gateway.pipeline.windows.shown_bounds import ShownBounds
 from gateway.pipeline.windows.sliding_group import SlidingGroup
 from gateway.pipeline.windows.snapshot import (
     Resumption,
@@ -98,14 +97,13 @@ class TimeWindows:
         self._groups: Final = [self._create_group(group, wall_ns, monotonic_ns) for group in plan.groups]
         self._sliding: Final = [group for group in self._groups if isinstance(group, SlidingGroup)]
         self._gaps: Final = HiddenGaps(plan, self._groups)
-        self._bounds: Final = ShownBounds(plan, self._groups)
         self._sums: Final = SumCorrections(plan, self._groups)
         self.meter_layouts: Collection[Layout] = self._sums.meters.layouts
         self.counted_inputs: Collection[str] = {
             group.input_of(column).name
             for group in plan.groups
             for column, tag in enumerate(group.tags)
-            if tag.function in {"count", "starts"}
+            if tag.function in COUNTING_FUNCTIONS
         }
         self._peaks: Final = BufferedPeaks(plan, self._groups)
         self._proven: Final = ProvenValues(self._groups, plan.points, self._peaks)
@@ -133,11 +131,6 @@ class TimeWindows:
         counts, moments = with_committed(tuple(counts))
         self._committed_at = {tag: moment for tag, moment in moments.items() if moment.epoch < epoch}
         saved = SavedSpans(counts)
-        # The inputs of new counters. Without a saved reading, a dropout across a crash would count.
-        devices = set(saved.devices())
-        self._unread_counters = _counter_inputs(
-            group for group in plan.groups if group.identity not in devices
-        )
         self._continuation: Final = Continuation(plan, self._groups, self._sources, KeptSpans(counts))
         self._sums.meters.restore(read_meters(counts))
         # A journal that was deleted may have started again at a lower epoch.
@@ -177,8 +170,6 @@ class TimeWindows:
                     number=len(self._sources),
                 )
             source.add(group.tags, [tag for tag in plan.tags if tag.source == number], number)
-            if span_ns := plan.every.nominal_s * NS_PER_S if plan.every else plan.over_ns:
-                source.shortest_span_ns = min(source.shortest_span_ns, span_ns)
             group.sources.append(source)
         group.pack()
         return group
@@ -200,14 +191,10 @@ class TimeWindows:
         if pending:
             self._ready.extend(moved_results(pending, self.plan, before.plan))
             self._due_ns = monotonic_ns
-        known = {group.layout for group in before.plan.groups}
-        self._unread_counters &= before._unread_counters
-        self._unread_counters |= _counter_inputs(
-            group for group in self.plan.groups if group.layout not in known
-        )
         self._saved_at, self._committed_at = before._saved_at, before._committed_at
         at = Resumption(Cause.RELOAD, wall_ns, monotonic_ns, self._is_synchronised)
         self._continuation.adopt(before._continuation, at)
+        self._peaks.adopt(before._peaks)
         self._backfill_queue.extend(self._groups)
         self._aggregated_ns = monotonic_ns
         for group in self._committed:  # for the results that were pending
@@ -370,9 +357,9 @@ class TimeWindows:
 
     # Processing
 
-    def connect(self, image: Callable[[], Image], proven: Callable[[str, Value], Value]) -> None:
-        """Set the functions that return the current image, and what is proven of a tag's value."""
-        self._proven.image, self._bounds.open_side = image, proven
+    def connect(self, image: Callable[[], Image]) -> None:
+        """Set the function that returns the current image."""
+        self._proven.image = image
 
     def proven(self, name: str, value: Value) -> Value:
         """Return what the readings prove if a partial value of a tag is an estimate, or else None."""
@@ -411,16 +398,15 @@ class TimeWindows:
             if source is not None and not source.is_of_spans:
                 source.add_stored_events(batch)
             return
-        if self._unread_counters and batch.layout in self._unread_counters and any(batch.values):
-            self._unread_counters.remove(batch.layout)
+        if (unread := self._continuation.unread_counters) and batch.layout in unread and any(batch.values):
+            unread.remove(batch.layout)
             self._finished_ns = NEVER_NS
         for group in self._conditions.get(batch.layout, ()):
             yield from self._process_condition(group, batch)
         if source is not None and not source.is_of_spans:
             source.add_batch(batch)
-        self._gaps.mark_short_steps(batch)
-        if batch.quality and batch.layout in self._bounds.extremes:
-            self._bounds.add_batch(batch)
+        if batch.quality or batch.is_redelivered:
+            self._gaps.mark_steps(batch)
         if self._has_openings and batch.layout not in self.plan.calculated:
             self._has_openings = False
             yield from self._openings([group for group in self._so_far if group.plan.condition is not None])
@@ -525,17 +511,6 @@ class TimeWindows:
         self._end_ns = min([group.end_ns for group in self._groups], default=wall_ns)
         wait_ns = min([group.next_ns - wall_ns for group in self._groups], default=CLOCK_CHECK_NS)
         self._due_ns = monotonic_ns + min(max(wait_ns, 0), CLOCK_CHECK_NS)
-
-
-def _counter_inputs(groups: Iterable[WindowGroup]) -> set[Layout]:
-    """Return the inputs of the `delta` tags whose readings are saved."""
-    return {
-        group.sources[tag.source]
-        for group in groups
-        if not group.over_ns
-        for tag in group.tags
-        if tag.function == "delta"
-    }
 
 
 def _next(group: Group) -> int:

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.core.aggregates.time_functions import State, Times
 from gateway.core.point import Value
-from gateway.core.quality import LEVEL_MASK, STALE, UNCERTAIN, Quality, of_value, worst
+from gateway.core.quality import LEVEL_MASK, REPLACED, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.pipeline.windows.running import RunningTag
 
 Cell: TypeAlias = tuple[Value, Quality, bool]
@@ -48,6 +48,17 @@ def pack_values(values: Sequence[Value]) -> bytes | Sequence[Value]:
         return values
 
 
+def by_marked_values(
+    tags: Sequence[RunningTag], cells: Sequence[Cell]
+) -> Iterable[tuple[bool, Sequence[RunningTag]]]:
+    """Divide the tags by whether they count one of the cells although it is not good."""
+    if all(cell[1] != REPLACED for cell in cells):
+        return [(False, tags)]
+    return [
+        (counts, [t for t in tags if t.tag.counts_marked(REPLACED) is counts]) for counts in (False, True)
+    ]
+
+
 def fold_cells(
     tags: Sequence[RunningTag],
     cells: Iterable[Cell],
@@ -56,8 +67,9 @@ def fold_cells(
     stale: Collection[int],
     is_fresh: bool,
     may_be_nan: bool,
+    counts_marked: bool,
 ) -> None:
-    """Add the good values to the tags.
+    """Add the good values to the tags. `counts_marked` is as in `WindowTag`.
 
     `stale` has the positions of the values that went stale, and `is_fresh` is true if the last one did not.
     """
@@ -65,7 +77,9 @@ def fold_cells(
     gaps: list[int] = []  # for each, the number of good values before it
     quality: Quality = 0
     for position, ((value, quality, is_new), length) in enumerate(zip(cells, times.seconds, strict=True)):
-        if quality & LEVEL_MASK or not (length or is_new):
+        if counts_marked and quality == REPLACED and (length or is_new):
+            gaps.append(len(values))
+        elif quality & LEVEL_MASK or not (length or is_new):
             if length or position in stale:
                 gaps.append(len(values))
             continue

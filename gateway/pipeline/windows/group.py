@@ -16,7 +16,6 @@ from gateway.core.aggregates.time_functions import (
 )
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
-from gateway.core.point import Value
 from gateway.pipeline.flow.calculated.snapshot import Cause
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey
 from gateway.pipeline.windows.missing import BackfillRequest
@@ -53,10 +52,6 @@ class Group(ABC):
     @abstractmethod
     def clock_was_set(self, wall_ns: int, monotonic_ns: int, *, is_synchronised: bool) -> Iterator[Batch]:
         """Continue or end the current span after a clock step. It is then partial."""
-
-    @abstractmethod
-    def add_extreme(self, column: int, value: Value) -> None:
-        """Let the current span of a `max` or `min` count a value that is a gap for other functions."""
 
     @abstractmethod
     def mark_partial(self, column: int) -> None:

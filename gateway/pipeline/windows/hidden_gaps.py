@@ -1,7 +1,7 @@
 """Marks spans as partial for causes that the values of their input do not show.
 
-These are a time during which a whole batch may have been missed, an inner span that is reported too late, and
-a step of a calculated total that lacks input.
+These are a time during which a whole batch may have been missed, an inner span that is reported too late,
+a step of a calculated total that lacks input, and a message that may have been counted before.
 """
 
 from __future__ import annotations
@@ -11,14 +11,15 @@ from typing import Final
 
 from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
-from gateway.core.quality import PARTIAL, SUBSTITUTED
+from gateway.core.quality import PARTIAL, POSSIBLE_REPEAT, SUBSTITUTED
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.windows.condition_group import ConditionGroup
 from gateway.pipeline.windows.group import Group
-from gateway.pipeline.windows.plan import WindowPlan
+from gateway.pipeline.windows.plan import COUNTING_FUNCTIONS, WindowPlan
 
 
 class HiddenGaps:
-    """Watches the `while` conditions of batches that other windows aggregate, and the inputs of `delta`."""
+    """Watches the `while` conditions of batches that other windows aggregate, and what they count."""
 
     def __init__(self, plan: WindowPlan, groups: Sequence[Group]) -> None:
         self._lagging: Final = plan.lagging
@@ -33,23 +34,29 @@ class HiddenGaps:
                 grid = plan.grids.get(group.plan.sources[tag.source])
                 if grid is not None and grid in conditions:
                     self.batches.setdefault(group, []).append((column, conditions[grid]))
-        # by calculated layout: (the column of the input, the group, the column of its `delta`)
-        self._deltas: Final[dict[Layout, list[tuple[int, Group, int]]]] = {}
+        self._groups: Final[dict[Layout, list[Group]]] = {}  # by each source of single values
+        self._calculated: Final = plan.calculated
         for group in groups:
-            for column, tag in enumerate(group.plan.tags):
-                source = group.plan.sources[tag.source]
-                if tag.function == "delta" and source in plan.calculated and source not in plan.of_spans:
-                    self._deltas.setdefault(source, []).append((tag.column, group, column))
+            for source in set(group.plan.sources) - plan.of_spans.keys():
+                self._groups.setdefault(source, []).append(group)
 
-    def mark_short_steps(self, batch: Batch) -> None:
-        """Mark each `delta` of a total that has missed input. Unlike a meter, it never makes up for that."""
-        if not batch.quality or batch.layout not in self._deltas:
-            return
-        qualities = zip(columns_of(batch), batch.quality_column(), strict=True)
-        short = {column for column, quality in qualities if quality & (PARTIAL | SUBSTITUTED) == PARTIAL}
-        for source_column, group, column in self._deltas[batch.layout] if short else ():
-            if source_column in short:
-                group.mark_partial(column)
+    def mark_steps(self, batch: Batch) -> None:
+        """Mark each count of a possible repeat, and each `delta` of a total that has missed input."""
+        short, repeated = set[int](), set[int]()
+        for row, at in enumerate(columns_of(batch) if batch.layout in self._groups else ()):
+            quality = item_at(batch.quality, row)
+            if quality & (PARTIAL | SUBSTITUTED) == PARTIAL and batch.layout in self._calculated:
+                short.add(at)  # unlike a meter, it never makes up for that
+            if quality & POSSIBLE_REPEAT or (batch.is_redelivered and not item_at(batch.source_time_ns, row)):
+                repeated.add(at)
+        marked = {"delta": short} | dict.fromkeys(COUNTING_FUNCTIONS, repeated)
+        for group in self._groups[batch.layout] if short or repeated else ():
+            for column, tag in enumerate(group.plan.tags):
+                if (
+                    tag.column in marked.get(tag.function, ())
+                    and group.plan.sources[tag.source] is batch.layout
+                ):
+                    group.mark_partial(column)
 
     def mark(self, group: Group) -> None:
         """Mark the affected tags of a group. Call it before the group publishes a result."""

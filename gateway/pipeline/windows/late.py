@@ -25,7 +25,6 @@ from gateway.core.aggregates.time_functions import (
     Function,
     end_input,
     forget_level,
-    join_states,
     next_span_state,
     upgrade_state,
 )
@@ -224,11 +223,6 @@ class LateGroup(Group):
                 tag.corrections = [*tag.corrections, (amount, jumps, is_in_outage(state))]
             else:
                 self._next_corrections.setdefault(column, []).append((amount, jumps, is_in_outage(state)))
-
-    def add_extreme(self, column: int, value: Value) -> None:
-        """As `Group.add_extreme`."""
-        tag = self._spans[-1].tags[column]
-        tag.before = join_states(self._function(column), tag.before, (value,))
 
     def mark_partial(self, column: int) -> None:
         """As `Group.mark_partial`."""

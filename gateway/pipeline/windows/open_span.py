@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from gateway.core.aggregates.delta import (
     corrected_rise,
     has_open_drop,
@@ -18,9 +20,7 @@ from gateway.core.aggregates.time_functions import (
     join_states,
 )
 from gateway.core.point import Point
-from gateway.core.quality import (
-    Quality,
-)
+from gateway.core.quality import GOOD, Quality
 from gateway.core.samples import Sample
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
 from gateway.pipeline.journal.buckets import Spans, Track
@@ -47,9 +47,17 @@ class ReadingValues:
         self._after_ns: Final = min(after_ns, start_ns)
         self._spans: Final = Spans(start_ns, end_ns, end_ns - start_ns)
         self._track: Final = Track(self._spans, point, (tag.function,), rule=tag.rule)
-        if held is not None:
-            self._track.start(held)
         self._holds_ns: Final = holds_ns
+        self._tag: Final = tag
+        self._has_marked = False  # it counts a value that is not good
+        if held is not None:
+            self._track.start(self._counted(held))
+
+    def _counted(self, sample: Sample) -> Sample:
+        if not sample.quality or not self._tag.counts_marked(sample.quality):
+            return sample
+        self._has_marked |= sample.time_ns < self._spans.to_ns
+        return replace(sample, quality=GOOD)
 
     def add_sample(self, sample: Sample) -> None:
         """Add a value, which holds from its time unless a newer one is known."""
@@ -60,7 +68,7 @@ class ReadingValues:
             return
         if current is not None and self._holds_ns and sample.time_ns - current.time_ns > self._holds_ns:
             self._track.hold_until(current.time_ns + self._holds_ns)
-        self._track.add_sample(sample)
+        self._track.add_sample(self._counted(sample))
 
     def count(self, sample: Sample) -> None:
         """Add a value that never was in effect."""
@@ -72,7 +80,7 @@ class ReadingValues:
         fresh_ns = current.time_ns + self._holds_ns if current is not None and self._holds_ns else until_ns
         summary = self._track.summary(0, min(until_ns, fresh_ns))
         known_ns = summary.number_ns if isinstance(summary.held, float) else summary.good_ns  # without NaN
-        return summary.states[0], until_ns - self._spans.from_ns - known_ns
+        return summary.states[0], until_ns - self._spans.from_ns - (0 if self._has_marked else known_ns)
 
     @property
     def final_gap_ns(self) -> int:

@@ -78,7 +78,7 @@ class Outages:
         # (end, column) of outages whose end has not been aggregated yet
         self.unsplit: list[tuple[int, int]] = []
         self.first_scan_ns: int | None = None
-        self.backlogs: Backlogs | None = None  # created at the first event that ends an outage
+        self.backlogs: Final = Backlogs()
 
     def adopt(self, old: Outages, columns: Mapping[int, int]) -> None:
         """Carry over the outages of another layout. `columns` maps new columns to those in `old`."""
@@ -91,11 +91,8 @@ class Outages:
         self._waiting += [(moved[before], outage) for before, outage in old._waiting if before in moved]
         self.open.update([moved[before] for before in old.open if before in moved])
         self.unsplit += [(end_ns, moved[before]) for end_ns, before in old.unsplit if before in moved]
-        if old.backlogs is not None:
-            self.backlogs = self.backlogs or Backlogs()
-            self.backlogs.open.update(
-                {moved[at]: item for at, item in old.backlogs.open.items() if at in moved}
-            )
+        self.backlogs.open.update({moved[at]: item for at, item in old.backlogs.open.items() if at in moved})
+        self.backlogs.lags.update({moved[at]: lag for at, lag in old.backlogs.lags.items() if at in moved})
 
     def record_value(self, column: int, at_ns: int, quality: Quality, *, previous_ns: int) -> None:
         """Record a current value. `previous_ns` is the time of the previous value, or `LONG_AGO_NS`."""

@@ -13,13 +13,16 @@ from gateway.core.aggregates.time_functions import Function, function_for
 from gateway.core.aggregates.time_spans import Every, SpanGrid
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.quality import Quality
+from gateway.core.quality import REPLACED, Quality
 from gateway.pipeline.flow.calculated.virtual_plan import StateKey, VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import TagExpression, ValueAndQuality
 from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
 
 _IDENTITY: Final = compile_expression("value", value=Kind.FLOAT)
 READING_FUNCTIONS: Final = ("count", "first")  # functions for which unchanged readings matter
+COUNTING_FUNCTIONS: Final = ("count", "starts")  # a repeated reading would count twice
+# These do not compare values with each other, so they count one for which an input was replaced or omitted.
+_LEVEL_FUNCTIONS: Final = frozenset({"mean", "min", "max", "percentile", "total", "hours", "share"})
 STEPS_PER_WINDOW: Final = 60  # number of steps in which an `over` window advances by its length
 SO_FAR_NS: Final = 10 * NS_PER_S  # how often an unfinished span is published
 
@@ -80,6 +83,10 @@ class WindowTag(msgspec.Struct, frozen=True, kw_only=True):
     def aggregate(self) -> Function:
         """The implementation of `function`."""
         return function_for(self.function, self.rule)
+
+    def counts_marked(self, quality: Quality) -> bool:
+        """Return whether a value that is not good still counts. Its span is partial."""
+        return quality == REPLACED and self.function in _LEVEL_FUNCTIONS
 
     def inner_value(self, value: Value, proven: Value) -> Value:
         """Return the value with which an inner result counts. An outage raises no peak or mean."""

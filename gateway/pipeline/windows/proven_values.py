@@ -86,7 +86,7 @@ class ProvenValues:
     def peak(self, name: str, value: Value) -> Value:
         """Like `of`, for the highest span in buffered readings. The peaks of two inputs need not coincide."""
         image, chain = self.image(), list[VirtualPoint]()
-        if image is None or not self._peaks:
+        if image is None:
             return None
         while name in self._numbers and len((point := self._points[self._numbers[name]]).inputs) == 1:
             chain.append(point)
@@ -111,4 +111,8 @@ class ProvenValues:
         group, column = self._groups[position[0]], position[1]
         completed = self.completed[1] if self.completed and self.completed[0] is group else {}
         result = completed.get(column) or group.results.current(column)
-        return result.proven if result is not None and result.value == value else None
+        if result is not None and result.value == value and result.proven is not None:
+            return result.proven
+        source = group.plan.input_of(column)
+        reading = image.find(source.device, source.tag)  # like a replaced input, the result ends no alarm
+        return value if reading and group.plan.tags[column].counts_marked(reading.quality) else None

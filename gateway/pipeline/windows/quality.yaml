@@ -20,12 +20,13 @@ figures:
       - tests/pipeline/windows/test_marks_and_alarms.py::test_a_backlog_after_a_kill_gives_no_wrong_and_good_span
       - tests/pipeline/windows/test_marks_and_alarms.py::test_the_history_of_a_restart_hides_no_earlier_gap
   a correction is not taken back after a power cut: {status: done, proof: [tests/pipeline/windows/test_continuity.py::test_a_kill_takes_back_no_finished_span]}
-  a delayed event takes effect at its own time without late:
+  a delayed event takes effect at its own time, or marks its span: {status: done, proof: [tests/pipeline/windows/test_doubtful_input.py]}
+  a span includes the events that arrive after its end without late:
     status: exempt
     risk: wrong
-    when: "Without `late`, an event that arrives after a newer one of another tag of its device, or more than a second after its time, can take effect as late as its arrival. With `over`, an older event stays in `min`, `max` and `count` for a whole window from its arrival."
+    when: "Without `late`, a span is reported at its end, as good, without the events that are still under way. A delay that a device has regularly, or that grows by at most a second, can shift its events unmarked, up to their arrival."
     remedy: "Use `every` with `late`."
-    why: "the values of a device are aggregated together, in bulk"
+    why: "a silent device may have nothing to report, and a constant delay gives the same timestamps as a slow clock"
   a window sees the values that its tag showed, also with late: {status: done, proof: [tests/pipeline/windows/test_shown_values.py]}
   results of one instant take effect together: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_results_of_one_instant_are_not_mixed_with_older_ones]}
   a window of a window with the same device and spans: {status: done, proof: [tests/pipeline/windows/test_span_figures.py::test_window_of_a_window_in_the_same_device_has_the_same_span]}
@@ -76,14 +77,14 @@ counters:
   a leak within a backlog raises every alarm:
     status: exempt
     risk: lost
-    when: "Without `late`, buffered readings count in the span in which they arrive, which is marked. A leak among them raises the alarm of the `delta`, and of tags that use only it. Other tags and windows see the average of the outage. So does the `delta` after a reload within that span, and if only part of the leak was buffered."
+    when: "Without `late`, buffered readings count in the span in which they arrive, which is marked. A leak among them raises the alarm of the `delta`, and of tags that use only it. Other tags and windows see the average of the outage."
     remedy: "Use `every` with `late`."
     why: "the spans in which they belong have been published"
-  a crash in the first minute raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm]}
+  a crash in the first minute raises no alarm of a delta: {status: done, proof: [tests/pipeline/windows/test_doubtful_input.py::test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm]}
   a dropout across a crash raises no alarm without a saved reading:
     status: exempt
     risk: wrong
-    when: "If a meter wrongly reads 0 across a crash and no earlier reading was saved or recorded, its whole reading counts when it returns. That concerns `over`, and the first minute of a new `delta` whose device already had windows. The result is marked, but can raise a `high` alarm."
+    when: "If a meter wrongly reads 0 and no other reading of it was ever saved, its whole reading counts when it returns. The first reading is saved within about a second. The result is marked, but can raise a `high` alarm."
     remedy: "Set `invalid: [0]` on a counter that is never really 0."
     why: "a leak on a meter at 0 gives the same readings"
   a sum of inner spans raises no alarm after a crash:
@@ -94,12 +95,13 @@ counters:
   a too fast rise of one summed meter is marked: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_as_it_marks_its_meter]}
   a too fast rise of a summed meter is marked before it has shown its pace: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_too_fast_rise_marks_a_sum_before_its_meter_has_shown_a_pace]}
   an extreme counts the bound that its input showed: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_an_extreme_includes_the_bound_that_its_input_showed]}
-  every window counts what the known inputs justify:
+  known inputs raise the alarm of a window, but do not end it: {status: done, proof: [tests/pipeline/windows/test_doubtful_input.py::test_known_inputs_raise_the_alarm_of_a_window_but_do_not_end_it]}
+  an expression within a window counts a bound:
     status: todo
     kind: defect
     risk: lost
-    when: "While an input is bad, the marked value with which a calculated tag raises its alarm is a gap for all functions but `max` and `min`. These two count only a bound, not a result of `usable`. The window's own alarm can then be missing."
-    remedy: "Put the alarm on the calculated tag."
+    when: "While an input is bad, the bound with which a calculated tag raises its alarm is a gap for an expression within a window, as in `hours(hottest > 200)`. The window's own alarm can then be missing."
+    remedy: "Use `usable` in the calculated tag, or put the alarm on it."
   a tag with prev knows of that outage: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_tag_with_prev_alarms_after_an_outage_only_with_proof]}
   an average, count or latch with prev keeps no estimate: {status: done, proof: [tests/pipeline/windows/test_estimates_in_prev.py]}
   a meter whose first reading is a wrong 0 is recognised:

@@ -179,7 +179,7 @@ class SavedMeter(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SavedJump(msgspec.Struct, frozen=True, array_like=True):
-    """The state of a `delta` with `over`, if a later reading may undo a jump."""
+    """The level of a `delta` with `over`, by which the next run recognises a dropout."""
 
     device: str
     key: tuple[str, str, str]  # identity, signature and origin
@@ -210,7 +210,7 @@ def read_inner_spans(counts: Iterable[Count]) -> Iterator[SavedInnerSpans]:
 
 
 def jumps_record(jumps: Sequence[SavedJump]) -> Count:
-    """Return the record for the open jumps of all windows with `over`."""
+    """Return the record for the counters of all windows with `over`."""
     return Count("0", JUMPS, _compress(msgspec.msgpack.encode(jumps)))
 
 

@@ -6,7 +6,7 @@ This keeps the cost per scan low. A value is valid until the next one, but no lo
 from __future__ import annotations
 
 import math
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from operator import is_, itemgetter
@@ -18,17 +18,16 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType, with_device
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, STALE, UNCERTAIN, Quality, of_value, worst
 from gateway.pipeline.journal.span_summary import is_outage
-from gateway.pipeline.windows.backlogs import Backlogs
-from gateway.pipeline.windows.folding import Row, fold, fold_cells, pack_values
+from gateway.pipeline.windows.folding import Row, by_marked_values, fold, fold_cells, pack_values
 from gateway.pipeline.windows.numeric_scans import NumericScans
 from gateway.pipeline.windows.outages import Event, Outages
 from gateway.pipeline.windows.packed_tags import Folded, RunningTags
 from gateway.pipeline.windows.plan import WindowTag
 from gateway.pipeline.windows.running import RunningTag
-from gateway.pipeline.windows.saved import NEVER_NS
 
 SCANS_PER_FOLD: Final = 96  # scans aggregated at once; more is faster but needs more memory
 SMALL_SCANS_PER_FOLD: Final = 128  # the same for 16-bit values
+ROWS_OVERTAKEN_MAX: Final = 32  # each costs a copy when an older event is inserted before it
 # newer values are not aggregated yet, because the end of a span may be detected this late
 LATE_NS: Final = NS_PER_S
 NEVER_READ: Final = BAD | NOT_YET_READ
@@ -69,12 +68,10 @@ class Source:
         self.is_of_spans: Final = is_of_spans
         self.needs_backfill = False  # the first values have arrived, so the time before needs a backfill
         self.clock_offset_ns = clock_offset_ns
-        self.shortest_span_ns = NEVER_NS  # of its groups with `every` or `over`
         self._holds_ns: Final = holds_ns
         self._scanned_ns = LONG_AGO_NS  # time of the last full scan
         self._newest_ns: dict[int, int] = {}  # time of each column's newest event
-        # by column: since when its newest event is in effect, if that is dated before the current spans
-        self._displaced_ns: Final[dict[int, int]] = {}
+        self._replaceable_ns: Final[dict[int, int]] = {}  # by column: from when a next event can take effect
         # created once the source is known to possibly have stored events
         self._outages: Outages | None = None
         self._numbers = _intern_columns(
@@ -190,7 +187,7 @@ class Source:
 
     def _add_part(self, batch: Batch, columns: Sequence[int], now_ns: int) -> None:
         """Add a part of a scan as one row, in which the other values are held."""
-        values, qualities = self._last_row()
+        values, qualities = self._copy_of(self.rows[-1] if self.rows else None)
         if self.rows and now_ns > self.rows[-1].read_ns + self._holds_ns:  # this part must not revive them
             qualities = [worst(quality, UNCERTAIN | STALE) for quality in qualities]
         for column, value, quality in zip(columns, batch.values, batch.quality_column(), strict=True):
@@ -201,12 +198,11 @@ class Source:
             Row(now_ns, now_ns, pack_values(values), qualities if any(qualities) else 0, recorded)
         )
 
-    def _last_row(self) -> tuple[list[Value], list[Quality]]:
-        """Return copies of the newest values and qualities."""
+    def _copy_of(self, row: Row | None) -> tuple[list[Value], list[Quality]]:
+        """Return the values and qualities of a row, or those before the first one."""
         count = len(self.layout)
-        if not self.rows:
+        if row is None:
             return [None] * count, [NEVER_READ] * count
-        row = self.rows[-1]
         return list(row.values), [row.quality] * count if isinstance(row.quality, int) else list(row.quality)
 
     def values_at(self, at_ns: int) -> list[tuple[Value, Quality]]:
@@ -279,14 +275,10 @@ class Source:
             self._newest_ns[column] = happened_ns = dated_ns if dated_ns >= latest_ns else latest_ns + 1
             if outages is not None and (quality or outages.open or latest_ns == LONG_AGO_NS):
                 if (column in outages.open or latest_ns == LONG_AGO_NS) and not is_outage(quality):
-                    outages.backlogs = outages.backlogs or Backlogs()
                     outages.backlogs.begin(column, dated_ns, now_ns)
                 outages.record_value(column, happened_ns, quality, previous_ns=latest_ns)
-            if outages is not None and now_ns - dated_ns > (span_ns := self.shortest_span_ns):
-                outages.backlogs = outages.backlogs or Backlogs()
-                outages.backlogs.add_old(
-                    column, dated_ns=dated_ns, now_ns=now_ns, latest_ns=latest_ns, span_ns=span_ns
-                )
+            if outages is not None and dated_ns > latest_ns and not batch.is_repeated:
+                outages.backlogs.check_lag(column, dated_ns, now_ns)
             events.append((happened_ns, column, value, quality, dated_ns))
         backlogs = None if outages is None else outages.backlogs
         for happened_ns, column, value, quality, dated_ns in sorted(events, key=_EVENT_TIME):
@@ -296,23 +288,32 @@ class Source:
             elif not is_new:  # the spans of some tags start after the event
                 self._advance(happened_ns)
                 self._count(column, value, quality, happened_ns, is_late=False)
-            self._append(happened_ns, column, value, quality, is_new=is_new)
+            row_ns = self._insert(happened_ns, column, value, quality, is_new=is_new)
             if backlogs is not None and column in backlogs.open:
-                row_ns = self.rows[-1].from_ns
                 backlogs.add(column, self.columns[column], dated_ns=dated_ns, now_ns=now_ns, row_ns=row_ns)
 
-    def _append(self, from_ns: int, column: int, value: Value, quality: Quality, *, is_new: bool) -> None:
-        if self.rows:
-            from_ns = max(from_ns, self.rows[-1].from_ns)
+    def _insert(self, from_ns: int, column: int, value: Value, quality: Quality, *, is_new: bool) -> int:
+        """Add the row of an event, before the later events of other columns. Return when it takes effect."""
+        if rows := self.rows:
+            from_ns = max(from_ns, rows[-min(len(rows), ROWS_OVERTAKEN_MAX)].from_ns)
         else:  # clip it to the start of the current spans
             from_ns = max(from_ns, *[tag.begins_ns for tags in self.columns.values() for tag in tags])
-        if self._displaced_ns.pop(column, None) == from_ns:
-            from_ns += 1  # the replaced value was shown, and has no other span in which to count
-        if not is_new:
-            self._displaced_ns[column] = from_ns
-        values, qualities = self._last_row()
-        values[column], qualities[column] = value, quality
-        self.rows.append(Row(from_ns, from_ns, values, qualities, frozenset([column]) if is_new else _HELD))
+        from_ns = max(from_ns, self._replaceable_ns.get(column, from_ns))
+        self._replaceable_ns[column] = from_ns + (not is_new)  # it has no other span in which to count
+        at = (
+            len(rows)
+            if not rows or rows[-1].from_ns <= from_ns
+            else bisect_right(rows, from_ns, key=_from_ns)
+        )
+        before = rows[at - 1] if rows else None
+        later = [(row.from_ns, row.read_ns, row, row.recorded) for row in rows[at:]]
+        del rows[at:]
+        own = from_ns, from_ns, before, frozenset([column]) if is_new else _HELD
+        for row_ns, read_ns, row, recorded in (own, *later):
+            values, qualities = self._copy_of(row)
+            values[column], qualities[column] = value, quality
+            rows.append(Row(row_ns, read_ns, values, qualities, recorded))
+        return from_ns
 
     def _count(self, column: int, value: Value, quality: Quality, happened_ns: int, *, is_late: bool) -> None:
         """Count an event, without a duration, in the spans in which it occurred."""
@@ -326,6 +327,7 @@ class Source:
                 state = tag.function.of((value,), times, (value,))
                 if state is not None:
                     tag.merge_state(state)
+                    tag.is_partial |= is_late and tag.sliding is not None  # it leaves the window too late
 
     def add_span_results(self, batch: Batch, proven: Mapping[int, Value]) -> None:
         """Add results of whole spans, which start at `source_time_ns`. `proven` is by row."""
@@ -360,7 +362,7 @@ class Source:
                 self._fold_rows(end_ns)
                 for tag in self.columns.get(column, ()):
                     tag.end_outage()
-        if outages is not None and outages.backlogs is not None and outages.backlogs.unmarked:
+        if outages is not None and outages.backlogs.unmarked:
             for end_ns, column, begins_ns, since_ns in outages.backlogs.pop_until(until_ns):
                 self._fold_rows(end_ns)
                 for tag in self.columns.get(column, ()):
@@ -408,14 +410,11 @@ class Source:
                     fold(tags, values, times, values[is_carried_over:], may_be_nan=column in self._numbers)
                 else:
                     cells = [row.cell(column, scan[column]) for row, scan in zip(rows, scans, strict=True)]
-                    fold_cells(
-                        tags,
-                        cells,
-                        times,
-                        stale=stale,
-                        is_fresh=is_fresh,
-                        may_be_nan=column in self._numbers,
-                    )
+                    for counts, alike in by_marked_values(tags, cells):
+                        fold_cells(
+                            alike, cells, times, stale=stale, is_fresh=is_fresh,
+                            may_be_nan=column in self._numbers, counts_marked=counts,
+                        )  # fmt: skip
         if next_row is None or next_row.from_ns > until_ns or next_row.recorded is not None:
             rest.insert(0, Row(until_ns, last.read_ns, pack_values(last.values), last.quality, _HELD))
         self._rows[:] = rest

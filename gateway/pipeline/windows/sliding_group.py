@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Self
 
-from gateway.core.aggregates.delta import (
-    has_open_jump,
-    outdated_rise,
-    starts_below,
-)
+from gateway.core.aggregates.delta import outdated_rise, starts_below
 from gateway.core.aggregates.time_functions import (
     State,
     end_input,
@@ -75,7 +71,7 @@ class SlidingGroup(SpanGroup):
     # State
 
     def snapshot(self, _monotonic_ns: int) -> dict[int, SharedTag]:
-        """Return only what a backfill cannot restore: inner spans, and jumps that a counter may undo."""
+        """Return only what a backfill may not restore: inner spans, and the level of a counter."""
         tags = {}
         for column, running in enumerate(self.running):
             if running.spans is not None and running.spans.count <= RESULTS_MAX:
@@ -84,7 +80,7 @@ class SlidingGroup(SpanGroup):
                 tags[column] = SharedTag(
                     sliding_tag(self.plan.state_key(column), None), is_whole, inner=inner
                 )
-            elif running.tag.function == "delta" and running.state and has_open_jump(running.state):
+            elif running.tag.function == "delta" and running.state:
                 tags[column] = SharedTag(
                     sliding_tag(self.plan.state_key(column), outdated_rise(running.state))
                 )

@@ -128,10 +128,6 @@ class SpanGroup(Group):
             if running.function.needs_begins:
                 running.reset_sliding()
 
-    def add_extreme(self, column: int, value: Value) -> None:
-        """As `Group.add_extreme`."""
-        self.running[column].merge_state((value,))
-
     def mark_partial(self, column: int) -> None:
         """As `Group.mark_partial`."""
         self.running[column].is_partial = True

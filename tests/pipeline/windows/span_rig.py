@@ -217,6 +217,9 @@ class SpanSite:
     def series(self, name: str) -> list[tuple[float, Any, int]]:
         return [result[:3] for result in self.results()[name]]
 
+    def raised(self) -> set[str]:
+        return {state.name.partition(":")[0] for _, state in self.alarm_changes if state.is_active}
+
     def current(self, name: str) -> tuple[Any, int]:
         reading = self.hub.image.find(*name.split("/"))
         return reading.value, reading.quality

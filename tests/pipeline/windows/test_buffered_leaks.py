@@ -34,13 +34,11 @@ def run(directory, span, interruption, extra, *, per_s=100, lost=()):
             site.wait_until(second)
             for _ in range(min(per_s, len(queue))):
                 site.report("a", *queue.pop(0))
-        if not 23 <= second < BACK_S or interruption in {"outage", "silence"}:
+        if second == BACK_S + 1 and interruption == "reload":
+            site.reload(tags)
+        if not 23 <= second < BACK_S or interruption in {"outage", "silence", "reload"}:
             site.wait_until(second + 1)
     return site
-
-
-def raised(site):
-    return {state.name.partition(":")[0] for _, state in site.alarm_changes if state.is_active}
 
 
 SPANS = pytest.mark.parametrize("span", ["every: 10s", "over: 10s"])
@@ -49,11 +47,11 @@ SPANS = pytest.mark.parametrize("span", ["every: 10s", "over: 10s"])
 @SPANS
 @pytest.mark.parametrize(
     ("interruption", "per_s"),
-    [("outage", 100), ("outage", 3), ("restart", 100), ("kill", 8), ("silence", 100)],
+    [("outage", 100), ("outage", 3), ("restart", 100), ("kill", 8), ("silence", 100), ("reload", 100)],
 )
 def test_a_leak_within_a_backlog_raises_the_alarm_until_a_good_span(tmp_path, span, interruption, per_s):
     site = run(tmp_path, span, interruption, lambda second: 50 * (second >= 44), per_s=per_s)
-    assert raised(site) == {"a/used", "a/rate"}
+    assert site.raised() == {"a/used", "a/rate"}
     assert not any(alarm.state.is_active for alarm in site.alarms.all())
 
 
@@ -69,13 +67,20 @@ def test_a_leak_within_a_backlog_raises_the_alarm_until_a_good_span(tmp_path, sp
 )
 def test_a_backlog_without_a_leak_raises_no_alarm(tmp_path, span, interruption, extra, lost):
     site = run(tmp_path, span, interruption, extra, lost=lost)
-    assert not raised(site), site.series("a/used")
+    assert not site.raised(), site.series("a/used")
     assert all(value <= 140 or quality & PARTIAL for _, value, quality in site.series("a/used") if value)
+
+
+@SPANS
+@pytest.mark.parametrize("interruption", ["outage", "silence"])
+def test_a_leak_that_began_before_the_backlog_raises_the_alarm(tmp_path, span, interruption):
+    site = run(tmp_path, span, interruption, lambda second: 30 * (second >= 22) + 30 * (second >= 26))
+    assert site.raised() == {"a/used", "a/rate"}
 
 
 def test_a_leak_that_two_spans_share_raises_no_alarm(tmp_path):
     site = run(tmp_path, "every: 10s", "outage", lambda second: 30 * (second >= 49) + 30 * (second >= 51))
-    assert not raised(site)
+    assert not site.raised()
 
 
 def test_a_backlog_is_marked_although_its_device_was_never_lost(tmp_path):

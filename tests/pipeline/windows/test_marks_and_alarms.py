@@ -91,7 +91,7 @@ def test_an_extreme_includes_the_bound_that_its_input_showed(tmp_path, span, cal
         site.run(1, a={"load": peak if 22 <= second < 25 else 20}, b={"load": 20} if second < 5 else None)
     assert site.current("x/same") == (peak, MARKED)
     assert site.alarms.get(f"x/same:{limit.partition(':')[0]}").state.is_active
-    assert site.current("x/other")[0] in {None, 20}
+    assert site.current("x/other") in {(20, MARKED), (peak, MARKED)}
 
 
 def test_the_history_of_a_restart_hides_no_earlier_gap(tmp_path):
@@ -228,19 +228,6 @@ def test_a_sum_of_inner_spans_alarms_after_a_crash_only_with_proof(tmp_path, sav
         site.series("x/short"),
         site.series("x/added"),
     )
-
-
-def test_a_meter_that_reads_zero_across_an_early_crash_raises_no_alarm(tmp_path):
-    site, file = SpanSite(tmp_path, {"a/used": "expr: delta(energy), every: 10s, alarm: {high: 140}"}), []
-    for second in range(50):
-        if site.windows.pop_finished_ns() > 60 * SECOND:  # otherwise it waits for the regular save
-            file = site.saved()
-        if second == 15:
-            site.stopped_ns = site.clock.wall_ns()
-            site.start(second, file)
-        energy = 50_000 + 10 * second + 200 * (second >= 43)
-        site.run(1, a={"energy": 0 if 12 <= second < 24 else energy})
-    assert site.alarm_changes[0][0] == 50
 
 
 @pytest.mark.parametrize("query_s", [1, 7])

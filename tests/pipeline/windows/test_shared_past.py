@@ -13,6 +13,7 @@ from gateway.pipeline.windows.missing import TagHistory
 from gateway.pipeline.windows.paired import PairedWindows
 from gateway.pipeline.windows.partner_state import Provenance
 from gateway.pipeline.windows.past_state import Past
+from tests.pipeline.windows.interruption_rig import PairMember
 from tests.pipeline.windows.windows_rig import SECOND, START, WindowsRig
 
 
@@ -87,3 +88,53 @@ def test_after_a_reload_the_history_is_not_added_to_a_span_from_the_partner(tmp_
     missing.put({0: TagHistory([first_ten], [10 * SECOND])})
     standby.wait(30)
     assert standby.published["hall/readings"][-1][0] == 35
+
+
+def started_pair(directory, tags, standby_s, until_s, *, is_shared):
+    """Return two gateways that read a meter 0.5 s apart. It counts 10 a second."""
+    active, standby = PairMember(directory, tags), PairMember(directory, tags)
+    standby.is_standby = True
+    standby.start(standby_s)
+    for second in range(until_s):
+        read(active, second + 0.2)
+        if second >= standby_s:
+            read(standby, second + 0.7) if is_shared else standby.wait_until(second + 0.7)
+            active.wait_until(second + 0.7)
+            standby.follow(active)
+    standby.forget_results()
+    return active, standby
+
+
+def read(site, at_s):
+    site.wait_until(at_s)
+    site.read("a", {"energy": round(50_000 + 10 * at_s)})
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_window_of_spans_is_marked_until_the_new_gateway_has_all_of_them(tmp_path, is_shared):
+    tags = {"a/part": "expr: delta(energy), every: 10s", "a/rolling": "expr: sum(part), over: 40s"}
+    _, standby = started_pair(tmp_path, tags, 52, 56, is_shared=is_shared)
+    standby.take_over()
+    for second in range(56, 125):
+        read(standby, second + 0.7)
+    results = standby.series("a/rolling")
+    assert {value for _, value, quality in results if not quality} <= {400, 405}  # their scans differ
+    assert (results[0][2], results[-1][1:]) == (UNCERTAIN | PARTIAL, (400, 0))
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_the_second_result_of_a_span_adds_up_with_the_next_ones(tmp_path, is_shared):
+    tags = {"a/part": "expr: delta(energy), every: 10s"}
+    active, standby = started_pair(tmp_path, tags, 12, 29, is_shared=is_shared)
+    read(active, 29.2)
+    active.wait_until(30)  # it publishes, and fails before its partner knows
+    for second in range(29, 52):
+        if second == 33:
+            standby.take_over()
+        read(standby, second + 0.7) if is_shared or second >= 33 else standby.wait_until(second + 0.7)
+    assert [active.series("a/part")[-1][0], standby.series("a/part")[0][0]] == [20, 20]
+    latest = {start: value for site in (active, standby) for start, value, _ in site.series("a/part")}
+    assert sum(latest.values()) == 497 - 2
+    assert is_shared or [quality for _, _, quality in standby.series("a/part")] == [
+        UNCERTAIN | PARTIAL
+    ] * 2 + [0]

@@ -9,7 +9,7 @@ A tag with inputs in several polled layouts waits for their scans, at most until
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
 previous scans, which `JointTags` keeps. An event of a layout that the tag polls ends the wait, but an extra
 read joins it. Likewise, a tag whose inputs have device times can wait for their other events of the same
-time (`joint_events.py`), at most 1 s and until any other reading of its inputs.
+time (`joint_events.py`), at most 1 s and until any other event of its inputs. A scan waits with it.
 
 A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
 A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an
@@ -70,6 +70,7 @@ class Calculator:
         self._evaluator: Final = self.network.evaluator
         self._inputs: Final = self.network.inputs
         self._waiting: Final[dict[JointTags, None]] = {}  # the open ones
+        self._delayed: Final[dict[JointTags, None]] = {}  # those of them that wait only for events
         self._is_stopping = False
         self._due_ns: Final = {
             name: _next_ns(now_ns, plan.every_ns[name]) for name in self.network.scan_classes
@@ -95,9 +96,13 @@ class Calculator:
     def before(self, batch: Batch) -> Iterator[Batch]:
         """Yield the results of the unfinished instants to which a reading does not belong."""
         if (self._waiting or self.pending.open) and (source := self._inputs.get(batch.layout)) is not None:
-            if self.pending.open:
-                yield from self.pending.before(source, batch)
             is_event = batch.part is None and not _is_scan(batch)
+            for joint in [joint for joint in self._delayed if batch.layout in joint.layouts]:
+                if not self.pending.is_awaited(source, batch, joint):
+                    yield from self._finish(joint, batch.monotonic_ns)
+            if self.pending.open:
+                is_scan = bool(source.joints) and batch.part is None and not is_event
+                yield from self.pending.before(source, batch, is_scan=is_scan)
             for joint in source.joints if self._waiting else ():
                 if joint.is_open and (is_event or batch.monotonic_ns >= joint.scan.end_ns):
                     yield from self._finish(joint, batch.monotonic_ns)
@@ -134,6 +139,8 @@ class Calculator:
         if joints:
             source.is_silent = _is_lost(batch)
             yield from self._join(source, instant)
+        if self._delayed:
+            yield from self.finish_delayed(batch.monotonic_ns)
 
     def _after_events(self, source: InputLayout, batch: Batch, instant: Instant) -> Iterator[Batch]:
         affected, combined = source.affected_by(columns_of(batch)), source.dependants.combined
@@ -164,9 +171,18 @@ class Calculator:
         """Add a scan to the instants that it shares with other layouts."""
         for joint in source.joints:
             if joint.scan.add(source, instant):
-                yield from self._finish(joint, instant.monotonic_ns)
-            elif joint not in self._waiting:
+                if self._is_stopping or not self.pending.delaying(joint):
+                    yield from self._finish(joint, instant.monotonic_ns)
+                    continue
+                self._delayed[joint] = None
+            if joint not in self._waiting:
                 self.wait_for(joint)
+
+    def finish_delayed(self, now_ns: int) -> Iterator[Batch]:
+        """Yield the results of the scans that have waited for an instant of events which has ended."""
+        for joint in list(self._delayed):
+            if not self.pending.delaying(joint):
+                yield from self._finish(joint, now_ns)
 
     def wait_for(self, joint: JointTags) -> None:
         """Finish an open instant at the end of its period, unless its scans arrive before."""
@@ -181,6 +197,9 @@ class Calculator:
             self.on_earlier_deadline()
 
     def _finish(self, joint: JointTags, now_ns: int) -> Iterator[Batch]:
+        self._delayed.pop(joint, None)
+        for used in [other for other in self._delayed if other.layouts < joint.layouts]:
+            yield from self._finish(used, now_ns)
         yield from self.pending.end_for(joint.dependants.tags)
         if joint.is_open:
             self._waiting.pop(joint, None)
@@ -192,7 +211,8 @@ class Calculator:
         yield from self.pending.end(
             [at for at in self.pending.open if now_ns >= at.end_ns or not only_overdue]
         )
-        for joint in sorted(self._waiting, key=lambda joint: len(joint.scan.layouts)):
+        yield from self.finish_delayed(now_ns)
+        for joint in sorted(self._waiting, key=lambda joint: len(joint.layouts)):
             if joint.is_open and (now_ns >= joint.scan.end_ns or not only_overdue):
                 yield from self._finish(joint, now_ns)
 

@@ -179,6 +179,9 @@ class Evaluator:
             return tag.point.shown.coerce(tag.prev, self._with_marks(tag, quality))
         if instant.is_redelivered and tag.adds_each_value:
             value, quality = self._add_redelivered(tag, sample, quality)
+        elif instant.is_redelivered and tag.edges and sample.source_ns is None:
+            before, (value, quality) = tag.prev, tag.update(sample, quality)
+            quality = quality if value == before else _doubted(tag, sample, quality)
         else:
             value, quality = tag.update(sample, quality)
         self.note_unsaved(tag)
@@ -207,10 +210,7 @@ class Evaluator:
             value, quality = tag.point.shown.coerce(tag.prev, quality)
         else:
             value, quality = tag.update(sample, quality)
-        if since_ns or quality & BAD:
-            return value, quality
-        (tag.memory or tag.begin(sample)).doubt_step()
-        return value, worst(quality, UNCERTAIN | PARTIAL)
+        return value, quality if since_ns else _doubted(tag, sample, quality)
 
     def _would_doubt_step(self, tag: CalculatedTag) -> bool:
         """Return whether a total waits for another reading. Others would lose the one that they skip."""
@@ -268,3 +268,11 @@ class Evaluator:
                 tag.mark_partial()
         tag.interrupt(instant)
         self.note_unsaved(tag)
+
+
+def _doubted(tag: CalculatedTag, sample: Sample, quality: Quality) -> Quality:
+    """Mark the step of a total that may have counted a message twice, or not at all."""
+    if quality & BAD:
+        return quality
+    (tag.memory or tag.begin(sample)).doubt_step()
+    return worst(quality, UNCERTAIN | PARTIAL)

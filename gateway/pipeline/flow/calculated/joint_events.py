@@ -3,8 +3,8 @@
 A tag with inputs in several layouts waits from the start. If an event arrives after its instant was
 calculated, any tag waits from then on for twice the time that this event needed.
 
-The events are stored at once, and only the calculation is pending. Any other reading of an input ends the
-instant before it is stored, so a tag sees its readings in the order of their arrival.
+The events are stored at once, and only the calculation is pending. A tag sees its readings in the order of
+their arrival: a scan waits for the instant (see `JointTags`), and any other reading ends it first.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from gateway.core.quality import COMM_LOST
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.instants import NEVER_NS, SAME_SAMPLE_NS, Instant, instant_of, is_state
 from gateway.pipeline.flow.calculated.network import Network, report
-from gateway.pipeline.flow.calculated.triggers import ORDER, Dependants, InputLayout
+from gateway.pipeline.flow.calculated.triggers import ORDER, Dependants, InputLayout, JointTags
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 WAIT_NS: Final = 100_000_000  # the shortest wait for the other events of an instant
@@ -38,7 +38,7 @@ class _Event(NamedTuple):
 class JointEvents:
     """The tags that depend on the same device tags, and their pending instant."""
 
-    def __init__(self, inputs: frozenset[int], layouts: Collection[Layout]) -> None:
+    def __init__(self, inputs: frozenset[int], layouts: frozenset[Layout]) -> None:
         self.inputs: Final = inputs
         self.layouts: Final = layouts  # those that are not polled
         self.tags: Final[list[CalculatedTag]] = []
@@ -63,6 +63,11 @@ class JointEvents:
     def with_state(self) -> list[CalculatedTag]:
         """The tags whose saved state or scan class must take a pending instant into account."""
         return [tag for tag in self.tags if not tag.is_stateless]
+
+    @cached_property
+    def delays_scans(self) -> bool:
+        """Whether its tags can still see the previous scans while they wait."""
+        return all(tag.joint is not None and self.layouts <= tag.joint.layouts for tag in self.tags)
 
     def accepts(self, events: Iterable[_Event]) -> bool:
         """Return whether events belong to the pending instant."""
@@ -105,7 +110,7 @@ class PendingInstants:
             behind[tag.index] = frozenset() if tag.has_own_scan else inputs
             if inputs not in joints:
                 layouts = [self._layout_of[slot] for slot in inputs if slot in self._layout_of]
-                joints[inputs] = JointEvents(inputs, set(layouts)) if len(layouts) > 1 else None
+                joints[inputs] = JointEvents(inputs, frozenset(layouts)) if len(layouts) > 1 else None
             if (joint := joints[inputs]) is not None:
                 joint.tags.append(tag)
                 joint.uses.update({of_slot[at]: None for at in tag.slots if of_slot.get(at, joint) != joint})
@@ -138,13 +143,23 @@ class PendingInstants:
                     events.setdefault(joint, []).append(event)
         return events
 
-    def before(self, source: InputLayout, batch: Batch) -> Iterator[Batch]:
+    def before(self, source: InputLayout, batch: Batch, *, is_scan: bool) -> Iterator[Batch]:
         """Yield the results of the pending instants to which the readings of a batch do not belong."""
         if (events := self._events_of(source, batch)) is not None:
             return self.end([joint for joint in events if not joint.accepts(events[joint])])
         columns = columns_of(batch) if batch.part is None else source.slot_of
         slots = [source.slot_of[column] for column in columns if column in source.slot_of]
-        return self.end([joint for slot in slots for joint in self._by_input.get(slot, ())])
+        joints = [joint for slot in slots for joint in self._by_input.get(slot, ())]
+        return self.end([joint for joint in joints if not (is_scan and joint.delays_scans)])
+
+    def is_awaited(self, source: InputLayout, batch: Batch, scanned: JointTags) -> bool:
+        """Return whether a batch has further events of an instant for which a scan waits."""
+        events = self._events_of(source, batch) or {}
+        return any(joint in events and joint.accepts(events[joint]) for joint in self.delaying(scanned))
+
+    def delaying(self, scanned: JointTags) -> list[JointEvents]:
+        """Return the instants for which a complete scan waits: of its tags, or of those that they may use."""
+        return [joint for joint in self.open if joint.delays_scans and joint.layouts <= scanned.layouts]
 
     def add(self, source: InputLayout, batch: Batch) -> Collection[JointEvents]:
         """Add timed events to their instants, and return those. Call it before the events are stored."""

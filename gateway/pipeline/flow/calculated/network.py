@@ -44,6 +44,7 @@ class Network:
     def _find_triggers(self, grid: ScanGrid) -> tuple[_ByTrigger, _ByTrigger]:
         """Return the tags that each trigger calculates, and the accumulators that follow its changes."""
         polled = frozenset(layout for layout, source in self.inputs.items() if source.every_ns)
+        reporting = frozenset(layout for layout in self.inputs.keys() - polled if not layout.is_of_spans)
         sources: dict[int, Collection[Source]] = {tag.index: tag.point.sources for tag in self.tags}
         for layout, source in self.inputs.items():
             sources.update(dict.fromkeys(source.slot_of.values(), (layout,)))
@@ -62,10 +63,13 @@ class Network:
             changed_by = triggers = frozenset[Source | JointTags](tag.point.sources)
             if tag.has_own_scan:
                 changed_by = triggers.union(*[sources[slot] for slot in tag.slots]) - triggers
-            if len(scanned := polled & changed_by) > 1:
-                if scanned not in self.joints:
-                    self.joints[scanned] = JointTags([self.inputs[at] for at in scanned], grid, self.slots)
-                joint = tag.joint = self.joints[scanned]
+            scanned, timed = polled & changed_by, reporting & changed_by
+            if scanned and len(layouts := scanned | timed if len(timed) > 1 else scanned) > 1:
+                if layouts not in self.joints:
+                    self.joints[layouts] = JointTags(
+                        {at: self.inputs[at] for at in layouts}, grid, self.slots
+                    )
+                joint = tag.joint = self.joints[layouts]
                 tag.is_only_scanned, changed_by = triggers <= scanned, changed_by - scanned | {joint}
                 if not tag.is_only_scanned:
                     watch(tag, joint)
@@ -84,11 +88,11 @@ class Network:
         for layout, source in self.inputs.items():
             source.dependants = dependants(layout)
         self.scan_classes.update({name: dependants(name) for name in triggered if isinstance(name, str)})
-        for scanned in sorted(self.joints, key=len):
-            joint = self.joints[scanned]
+        for layouts in sorted(self.joints, key=len):
+            joint = self.joints[layouts]
             joint.dependants = dependants(joint)
-            for layout in scanned:
-                self.inputs[layout].joints.append(joint)
+            for source in map(self.inputs.__getitem__, layouts):
+                source.joints.extend([joint] if source.every_ns else [])
 
     def proven(self, name: str) -> Value:
         """Return the infinity on the open side of a tag's bound, or the proven part of its estimate."""

@@ -67,4 +67,5 @@ class ResultBlock:
             source_time_ns=times if any(times) else None,
             time_quality=pick(slots.time_quality) if slots.has_times else 0,
             is_retained=instant.is_retained,
+            is_redelivered=instant.is_redelivered,
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -77,8 +77,10 @@ class CombinedTags:
 class JointTags:
     """The tags that use the same polled layouts, and wait for their scans."""
 
-    def __init__(self, layouts: Collection[ScannedLayout], grid: ScanGrid, slots: Slots) -> None:
-        self.scan: Final = JointScan(layouts, grid)
+    def __init__(self, inputs: Mapping[Layout, InputLayout], grid: ScanGrid, slots: Slots) -> None:
+        """`inputs` also has the layouts that are not polled, if their events wait for each other."""
+        self.layouts: Final = frozenset(inputs)
+        self.scan: Final = JointScan([source for source in inputs.values() if source.every_ns], grid)
         self.dependants = Dependants(())
         self.is_open = False  # some scans of an instant have arrived
         # For the tags that events or a scan class can trigger meanwhile, by slot: their scanned inputs at the

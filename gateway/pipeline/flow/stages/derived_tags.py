@@ -96,7 +96,7 @@ class DerivedTags:
             self.calculated.network.evaluator.proven_input = self._proven_part
             self.calculated.network.evaluator.older = self._repeats.older
             self.calculated.network.evaluator.probably_older = self._repeats.probably_older
-            self._follow_buffering_devices(plan)
+            self._follow_buffering_devices(plan, cause)
             if replay is not None:
                 self._start_replay().adopt(replay)
         self._hub.reroute()
@@ -111,7 +111,7 @@ class DerivedTags:
             return False
         return policy.replays_events or layout in self._times.timelines
 
-    def _follow_buffering_devices(self, plan: VirtualPlan) -> None:
+    def _follow_buffering_devices(self, plan: VirtualPlan, cause: Cause) -> None:
         policies = {
             layout: policy
             for layout in plan.read
@@ -120,6 +120,8 @@ class DerivedTags:
         }
         if policies:
             self._start_replay().follow(policies, replays=True)
+            if cause is Cause.RESTART:
+                self._start_replay().resume_outages(self._times.lost_ns)
         for layout, policy in policies.items():
             if policy.sends_backlog_first:
                 self._start_replay().expect_backlog_first(layout)
@@ -166,7 +168,7 @@ class DerivedTags:
         self.windows = windows
         if windows is not None:
             windows.update_inputs = self._update_window_inputs
-            windows.connect(lambda: self._hub.image, self._proven_part)
+            windows.connect(lambda: self._hub.image)
             if self._spans is not None:
                 self._spans.join.proven_input = windows.proven
         names = set() if windows is None else set(windows.counted_inputs)
@@ -367,6 +369,7 @@ class DerivedTags:
         """Put the results that wait for further events of the same time: all, or those of one tag."""
         if self.calculated is not None and self.calculated.pending.open:
             self._put(self.calculated.pending.end_if(lambda tag: name in {None, tag.point.shown.point.name}))
+            self._put(self.calculated.finish_delayed(self._clock.monotonic_ns()))
             self._after_calculation()
 
     def finish_replays(self) -> None:

@@ -57,6 +57,46 @@ def test_meters_whose_sum_stays_the_same(policy, age_s):
     assert (shown(rig, "power"), shown(rig, "spare")) == ({400}, {100})
 
 
+WITH_PLC = SITE.replace("links: {", "links: {plc: {driver: modbus, host: 127.0.0.1}, ").replace(
+    "  bay:", '  plc: {link: plc, unit: 1, tags: {p: {at: "hr:0", type: float32}}}\n  bay:'
+)
+
+
+@pytest.mark.parametrize("has_partner", [False, True])
+@pytest.mark.parametrize("expr", ["x/p + y/p + plc/p", "power + plc/p"])
+def test_a_scan_between_the_events_of_one_time_follows_them(expr, has_partner):
+    rig = ReplayRig(WITH_PLC + f"      site: {{expr: {expr}}}\n      own: {{expr: plc/p * 2}}\n")
+    plc = rig.hub.image.place("plc", "p")[0]
+    rig.put([("x/p", 50.0, rig.now)])
+    rig.put([("y/p", 350.0, rig.now)])
+    rig.rig.put(plc, 1.0)
+    rig.wait(1000)
+    rig.put([("x/p", 350.0, at_ns := rig.now)])
+    rig.wait(10)
+    rig.rig.put(plc, 2.0)
+    assert rig.current("own") == (4, 0)
+    rig.wait(10)
+    rig.put([("y/p", 50.0, at_ns)]) if has_partner else rig.wait(80)
+    values = [record.value for record in rig.records("site") if record.value]
+    assert (values, shown(rig, "power")) == (
+        ([401, 402], {400}) if has_partner else ([401, 701, 702], {400, 700})
+    )
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="an event with another time ends the wait")
+def test_another_event_between_the_events_of_one_time_follows_them():
+    rig = ReplayRig(SITE + "      site: {expr: x/p + y/p + y/u}\n")
+    rig.put([("x/p", 50.0, rig.now)])
+    rig.put([("y/p", 350.0, rig.now), ("y/u", 1.0, rig.now)])
+    rig.wait(1000)
+    rig.put([("x/p", 350.0, at_ns := rig.now)])
+    rig.wait(20)
+    rig.put([("y/u", 2.0, rig.now)])
+    rig.put([("y/p", 50.0, at_ns)])
+    rig.wait(1000)
+    assert shown(rig, "site") == {401, 402}
+
+
 def test_stations_that_hand_over_duty():
     rig = started()
     rig.put([("x/runs", False, at_ns := rig.now)])
