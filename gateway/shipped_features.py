@@ -15,7 +15,7 @@ SHIPPED_FEATURES: Final = {
     "gateway.features.explain": (),
     "gateway.features.backup": (),
     "gateway.features.dashboards": (),
-    "gateway.features.consumption": (),
+    "gateway.features.consumption": ("bills",),
     "gateway.features.demo": (),
     "gateway.fleet": ("fleet",),
 }
@@ -60,7 +60,7 @@ SECTION_ORDER: Final = (
         "sites",
         "documents",
     ),
-    *("alarms", "sync", "analyze", "console", "notify", "fleet", "records", "redundancy"),
+    *("alarms", "sync", "analyze", "console", "notify", "fleet", "records", "redundancy", "bills"),
 )
 """The order in which messages and the schema list sections, and in which feature sections are parsed.
 

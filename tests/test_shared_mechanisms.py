@@ -50,6 +50,7 @@ MECHANISMS = {
         "gateway/core/encoding/text_files.py",
         "gateway/api/management/file_inspection.py",
         "gateway/pipeline/plan/tables/tag_sheet.py",
+        "gateway/features/consumption/readings_file.py",
         "drivers/bacnet/tools/ede.py",
         "drivers/logix/tools/exports.py",
         "drivers/modbus/tools/importing/table/text_file.py",

@@ -45,7 +45,7 @@ class MemoryTag(Tag):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
-        if self.write is None:
+        if self.write is None and self.meter is None:  # a meter can have entries instead
             yield Problem(
                 ("write",), "no 'write'", "write: {}, because only a command gives this tag a value"
             )

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
 from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point
+
+NEAR_NS: Final = 300_000_000_000  # a reading that is this close to a time counts as one of that time
 
 
 class Doubt(enum.Enum):
@@ -31,7 +33,7 @@ class Doubt(enum.Enum):
     CLOCK = "the clock was set back"
     UNSYNCHRONISED = "the gateway's clock was not synchronised"
     LEFT_OUT = "some days are left out"
-    ENTERED = "a reading was entered by hand"
+    ENTERED = "a replacement has not been checked against the readings: enter it again"
     BOTH_ENDS = "no reading at the start or the end"
     START = "no reading at the start"
     END = "no reading at the end"
@@ -41,7 +43,6 @@ class Doubt(enum.Enum):
 _IMPLIED: Final = {  # a reason makes these others redundant
     Doubt.REDEFINED: (Doubt.JUMP,),
     Doubt.JUMP: (Doubt.STUCK,),
-    Doubt.ENTERED: (Doubt.FROZEN,),
     Doubt.BOTH_ENDS: (Doubt.START, Doubt.END),
 }
 _EDGES: Final = frozenset({Doubt.BOTH_ENDS, Doubt.START, Doubt.END, Doubt.HOURS})
@@ -57,8 +58,8 @@ class MeterReading(NamedTuple):
 class Consumption(msgspec.Struct, frozen=True, gc=False):
     """The consumption of one meter in [start_ns, end_ns), in the unit of its tag.
 
-    If the reading at a boundary is unknown, the last one before it is used. So consecutive periods add up,
-    and what was consumed during an outage counts in the period in which the meter is read again.
+    Consecutive periods add up, because they share the reading at their boundary. If that is unknown, `delta`
+    uses the last one before it, and a bill the nearest one.
     """
 
     start_ns: int
@@ -116,7 +117,9 @@ def joined(periods: Sequence[Consumption]) -> Consumption:
             start_ns, end_ns, None, None, None, *ranked(doubts or [Doubt.NO_READINGS]), entries
         )
     amount = math.fsum([period.amount or 0 for period in known])
-    doubts |= edge_doubts(periods, first, last)
+    for edge, doubt in ((periods[0], Doubt.START), (periods[-1], Doubt.END)):
+        if edge.amount is None or {doubt, Doubt.BOTH_ENDS, Doubt.HOURS} & {*edge.doubts}:
+            doubts |= edge_doubts(periods, first, last) & {doubt, Doubt.HOURS}
     return Consumption(start_ns, end_ns, amount, first, last, *ranked(doubts), entries)
 
 
@@ -139,6 +142,13 @@ class MeterInputs(NamedTuple):
         return MeterInputs(counters, tuple(map(new_name, self.factors)))
 
 
+class Billing(NamedTuple):
+    """What a query for bills knows about its meters from the configuration."""
+
+    intervals_ns: Mapping[str, int]  # between two readings, of the meters that are not read continuously
+    sums: Collection[str]  # the meters that are plain sums of their inputs
+
+
 class MeterFacts(msgspec.Struct, frozen=True):
     """What the configuration says about a meter. It is stored, so that it outlasts the meter's removal."""
 
@@ -150,6 +160,7 @@ class MeterFacts(msgspec.Struct, frozen=True):
     overlaps: tuple[str, ...] = ()  # the totals that include it or one of its sources
     tenant: str | None = None  # the device's description, which starts `description`; None up to 0.5.0
     inputs: MeterInputs | None = None  # of a calculated meter, by identity; None up to 0.6.0
+    flat: str = ""  # the identity of the device that is its flat, or else the flat's name; empty up to 0.6.0
 
 
 class RemovedMeter(NamedTuple):

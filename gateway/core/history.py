@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.aggregates.time_functions import FunctionCall, State
 from gateway.core.aggregates.time_spans import Every
-from gateway.core.consumption import Consumption
+from gateway.core.consumption import Billing, Consumption
 from gateway.core.errors import GatewayError
 from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point, Value
@@ -109,7 +109,8 @@ class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
     meters: frozenset[str] = frozenset()
     """The tags whose consumption is returned instead of rows; see `consumption_query`."""
     boundaries_ns: tuple[int, ...] = ()  # of the periods of `meters`, ascending
-    entries: Mapping[str, Sequence[DatedEntry]] = {}  # by meter, oldest first; the history service adds them
+    entries: Mapping[str, Sequence[DatedEntry]] = {}  # by meter, oldest first; by default, all stored ones
+    billing: Billing | None = None  # with it, `meters` follow the rule for the boundary of a bill
 
 
 class HistoryPage(msgspec.Struct, frozen=True, kw_only=True):

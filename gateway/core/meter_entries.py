@@ -12,12 +12,18 @@ from gateway.core.clock import NS_PER_S
 # `description` is added by the gateway when the description of a meter changes.
 EntryKind: TypeAlias = Literal["tenant", "description", "replaced", "same", "reading", "leave-out"]
 TENANT_KINDS: Final = frozenset({"tenant", "description"})
+VERSION: Final = 2  # of new entries. In version 1, a changed description could end an entered tenancy.
+
+
+def flat_meters(flat: str) -> str:
+    """Return what stands for all present and future meters of a flat in an entry."""
+    return f"{flat}/*"
 
 
 class MeterEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One entry. This is a stored format. Days and times are local, so they follow the site's time zone."""
 
-    meter: str  # the identity of the tag
+    meter: str  # the identity of the tag, or `flat_meters`
     kind: EntryKind
     day: str  # such as 2026-04-16
     time: str = ""  # of a reading, such as 10:30; default: the start of the day
@@ -29,6 +35,7 @@ class MeterEntry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     reading: float | None = None  # taken by hand, or the first one of the new meter
     unit: str = ""  # of the readings
     by: str = ""
+    version: int = 1
 
     def bounds_ns(self, zone: tzinfo) -> tuple[int, int]:
         """Return the start and end of the entry's days. Both are equal for a reading or a tenant."""
@@ -48,6 +55,7 @@ class DatedEntry(NamedTuple):
     entry: MeterEntry
     old_reading: float = 0
     reading: float = 0
+    day_ns: int = 0  # the start of its first day
 
     @property
     def kind(self) -> EntryKind:

@@ -1,37 +1,38 @@
-"""`GET /consumption`: the table of consumption as JSON or CSV."""
+"""`GET /consumption`: the table of consumption as JSON, as CSV, and as sheets for tenants."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from typing import Final
 
-from gateway.api.management.history import ChartQueries
+from msgspec.structs import replace
+
 from gateway.api.ports import Ports
 from gateway.api.request import Listener, Request, Response, json_response
 from gateway.api.route import Route
-from gateway.config.keys.zones import load_zone
-from gateway.core.history import consumption_query
 from gateway.core.role import Role
+from gateway.features.consumption.building import BuildingSource
+from gateway.features.consumption.config import Bills, BillsSection, shipped_words
 from gateway.features.consumption.csv_file import csv_parts
-from gateway.features.consumption.entries_api import entry_routes, with_entries
-from gateway.features.consumption.meters import Meter, site_meter_list
-from gateway.features.consumption.model import RANGE_MARK, ConsumptionCsvQuery, ConsumptionQuery, Table
+from gateway.features.consumption.entries_api import entry_routes
+from gateway.features.consumption.model import (
+    RANGE_MARK,
+    ConsumptionCsvQuery,
+    ConsumptionQuery,
+    SheetQuery,
+    Sheets,
+    Table,
+)
 from gateway.features.consumption.periods import requested_period
-from gateway.features.consumption.table import Results, build_table
-from gateway.pipeline.journal.journal import Journal
-from gateway.pipeline.status.entry_book import EntryBook
-from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.translate.match import Match
+from gateway.features.consumption.sheets import SheetWriter
+from gateway.features.consumption.table import build_table
 
 
 class _ConsumptionResource:
-    """The handlers. Their queries read much of the history, so they run one at a time."""
+    """The handlers."""
 
-    def __init__(self, ports: Ports) -> None:
-        self._ports: Final = ports
-        self._history: Final = ports.host(HistoryService)
-        self._queries: Final = ChartQueries(self._history, concurrency=1)
+    def __init__(self, source: BuildingSource) -> None:
+        self._source: Final = source
 
     async def as_json(self, request: Request) -> Response:
         return json_response(await self._table(request.fields(ConsumptionQuery)))
@@ -46,34 +47,32 @@ class _ConsumptionResource:
         headers = (("Content-Disposition", f'attachment; filename="consumption-{name}.csv"'),)
         return Response(200, b"".join(parts), "text/csv; charset=utf-8", headers)
 
-    async def _table(self, query: ConsumptionQuery) -> Table:
-        entries, now_ns = await with_entries(self._history, EntryBook.by_tag), self._history.wall_ns()
-        period = requested_period(query, load_zone(self._ports.site().time_zone), now_ns)
-        since_ns, named = period.shifted(-1).start_ns, {*query.tag, *query.total}
-        removed = [
-            meter
-            for meter in self._history.removed_meters
-            if meter.removed_ns > since_ns or meter.point.name in named
-        ]
-        meters = site_meter_list(self._ports, removed)
-        return await build_table(query, meters, period, now_ns, self._read, entries=entries)
+    async def as_sheets(self, request: Request) -> Response:
+        query, building = request.fields(SheetQuery), await self._source.load()
+        table = await build_table(
+            replace(query, tenants=True, moved=True, details=False), building, self._source
+        )
+        section, own_words = self._source.ports.site().section(Bills) or Bills(
+            BillsSection.model_validate({}), {}
+        )
+        language = query.language or section.language
+        words = await asyncio.to_thread(shipped_words, language)
+        words |= own_words if language == section.language else {}
+        period = requested_period(query, building.zone, building.now_ns)
+        numbers = await self._source.serial_numbers(
+            building, period.start_ns, min(period.end_ns, building.now_ns)
+        )
+        writer = SheetWriter(building, words, numbers)
+        heading = section.building, section.sender, writer.date(table.now)
+        return json_response(Sheets(language, words, *heading, writer.sheets(table, period.shifted(-1))))
 
-    async def _read(self, meters: Sequence[Meter], boundaries_ns: Sequence[int]) -> Results:
-        names, history = [meter.point.name for meter in meters], self._ports.site().journal.history
-        if not names or history is None or self._ports.host(Journal).retention is None:
-            return dict.fromkeys(names, "no history is kept")
-        match = Match(tuple(history.match))
-        excluded = [
-            meter.point.name for meter in meters if not match.covers(meter.point.device, meter.point.tag)
-        ]
-        page = await self._queries.run(consumption_query(names, boundaries_ns))
-        missing = [name for name in excluded if all(item.amount is None for item in page.consumption[name])]
-        return {**page.consumption, **dict.fromkeys(missing, "the history does not include this tag")}
+    async def _table(self, query: ConsumptionQuery) -> Table:
+        return await build_table(query, await self._source.load(), self._source)
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
     """Return the routes of the table and the entries."""
-    resource = _ConsumptionResource(ports)
+    resource = _ConsumptionResource(source := BuildingSource(ports))
     return (
         Route(
             method="GET",
@@ -96,5 +95,15 @@ def routes(ports: Ports) -> tuple[Route, ...]:
             query=ConsumptionCsvQuery,
             is_slow=True,
         ),
-        *entry_routes(ports),
+        Route(
+            method="GET",
+            path="/consumption/sheets",
+            role=Role.VIEWER,
+            handle=resource.as_sheets,
+            summary="Get the texts of the sheets that are sent to tenants.",
+            query=SheetQuery,
+            gives=Sheets,
+            is_slow=True,
+        ),
+        *entry_routes(source),
     )

@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Final
 
 from gateway.core.consumption import Consumption, Doubt, joined
-from gateway.core.encoding.float32 import shortest_floats
+from gateway.core.encoding.float32 import as_singles, shortest_floats
 from gateway.features.consumption.meters import Meter
 from gateway.features.consumption.model import Figure
 from gateway.features.consumption.texts import entry_text
@@ -33,6 +33,11 @@ def figures(meter: Meter, periods: Sequence[Consumption], time_text: Callable[[i
     shown = {
         raw: short if raw % 1 else raw for raw, short in zip(readings, shortest_floats(readings), strict=True)
     }
+    if meter.ratio != 1:  # the product of a float32 has no more digits than the register
+        singles = as_singles(displays := [raw / meter.ratio for raw in readings])
+        for raw, display, single in zip(readings, displays, singles, strict=True):
+            if display % 1 and math.isclose(display, single, rel_tol=1e-12):
+                shown[raw] = float(f"{raw:.{_DIGITS}g}")
     convert, results = meter.converter(), []
     for period in periods:
         amount, first, last = period.amount, period.first, period.last

@@ -12,10 +12,18 @@ from gateway.api.ports import Configuration, Ports
 from gateway.api.request import ApiError
 from gateway.config.keys.meter_key import Direction, Medium
 from gateway.config.site import Site
-from gateway.core.consumption import MeterFacts, RemovedMeter
+from gateway.config.tags.virtual import is_read
+from gateway.core.consumption import NEAR_NS, MeterFacts, RemovedMeter
 from gateway.core.point import Point
 from gateway.features.consumption.model import Kind
-from gateway.pipeline.plan.meters import meter_facts, site_meters
+from gateway.pipeline.plan.meters import (
+    HAND_DRIVER,
+    is_plain_sum,
+    meter_facts,
+    meter_key,
+    read_interval_ns,
+    site_meters,
+)
 from gateway.pipeline.status.tag_inputs import TagInputs
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.units import linear_conversion, quantity_of, standard_unit
@@ -39,6 +47,15 @@ class _Entry(NamedTuple):
     removed_ns: int | None
 
 
+class Flat(NamedTuple):
+    """The meters that have the same tenant."""
+
+    identity: str
+    name: str
+    is_named: bool  # it is no device
+    is_assigned: bool  # a key `flat` names it
+
+
 class Meter(msgspec.Struct, frozen=True, kw_only=True):
     """A meter with its kind."""
 
@@ -50,6 +67,14 @@ class Meter(msgspec.Struct, frozen=True, kw_only=True):
     sources: tuple[str, ...]  # the tag itself, and those from which it is calculated
     overlaps: tuple[str, ...]  # the totals that include one of its sources
     removed_ns: int | None  # when it left the configuration
+    flat: Flat
+    # A removed meter has the defaults.
+    number: str = ""  # of its tag, in the configuration
+    device_number: str = ""
+    ratio: float = 1  # of its current transformers, which its values include
+    interval_ns: int = 0  # between two readings; 0 if it is read continuously
+    is_by_hand: bool = False  # it is not connected
+    is_sum: bool = False  # of other tags
 
     def converter(self) -> Callable[[float], float]:
         """Return the function that converts a value of the tag to the unit of its kind."""
@@ -88,6 +113,10 @@ def sorted_meters(site: Site, inputs: TagInputs, removed: Iterable[RemovedMeter]
     for entry in entries:
         facts, unit = entry.facts, entry.point.unit
         groups.setdefault((facts.medium, facts.direction, quantity_of(unit) or unit), []).append(entry)
+    devices = {device.uids.device or name: name for name, device in site.devices.items()}
+    hosts = {item.facts.flat: item.point.device for item in entries if item.removed_ns is not None}
+    hosts = {flat: name for flat, name in hosts.items() if flat == name} | devices
+    assigned = {item.facts.flat for item in entries if hosts.get(item.facts.flat) != item.point.device}
     meters: list[Meter] = []
     for group in sorted(groups, key=_rank):
         kind = _kind(*group, groups[group])
@@ -101,11 +130,34 @@ def sorted_meters(site: Site, inputs: TagInputs, removed: Iterable[RemovedMeter]
                 sources=(entry.point.name, *entry.facts.sources),
                 overlaps=entry.facts.overlaps,
                 removed_ns=entry.removed_ns,
+                flat=Flat(
+                    flat := entry.facts.flat, hosts.get(flat, flat), flat not in hosts, flat in assigned
+                ),
             )
             for entry in groups[group]
         ]
+    meters = [meter if meter.removed_ns is not None else _with_settings(site, meter) for meter in meters]
     titles = Counter(kind.title for kind in kinds_of(meters))
     return [meter if titles[meter.kind.title] == 1 else _with_unit_in_title(meter) for meter in meters]
+
+
+def _with_settings(site: Site, meter: Meter) -> Meter:
+    device, names = site.devices[meter.point.device], (name.partition("/") for name in meter.sources)
+    specs = [
+        site.devices[d].tags[tag] for d, _, tag in names if d in site.devices and tag in site.devices[d].tags
+    ]
+    key, interval_ns = meter_key(specs[0].model), max(read_interval_ns(site, spec) for spec in specs)
+    read = {spec.point.name for spec in specs if is_read(spec.model)}
+    multiplied = {f"{device.name}/{tag}" for tag in (device.ratio.multiplied if device.ratio else ())}
+    return msgspec.structs.replace(
+        meter,
+        number=key.number if key else "",
+        device_number=device.model.billing_keys().get("meter_number", ""),
+        ratio=device.model.transformer_ratio() if read and read <= multiplied else 1,
+        interval_ns=interval_ns if interval_ns > NEAR_NS else 0,
+        is_by_hand=device.driver == HAND_DRIVER and len(specs) == 1,
+        is_sum=len(specs) > 1 and all(map(is_plain_sum, specs)),
+    )
 
 
 def kinds_of(meters: Iterable[Meter]) -> list[Kind]:

@@ -10,6 +10,7 @@ from gateway.api.query_types import about
 
 Period: TypeAlias = Literal["day", "month", "year"]
 DecimalMark: TypeAlias = Literal["point", "comma"]
+Language: TypeAlias = Literal["en", "de", "fr"]
 FIRST_KIND: Final = "first"
 FIRST_DATE: Final = "1972"
 RANGE_MARK: Final = ".."  # between the first and the last day, in the date of a range
@@ -37,6 +38,12 @@ class ConsumptionCsvQuery(ConsumptionQuery, frozen=True, kw_only=True):
     """The table and the number format of a CSV file."""
 
     decimal: Annotated[DecimalMark, about("With `comma`, semicolons separate the columns.")] = "point"
+
+
+class SheetQuery(ConsumptionQuery, frozen=True, kw_only=True):
+    """The period, the meters and the language of the sheets."""
+
+    language: Annotated[Language | None, about("Default: that of the section `bills`.")] = None
 
 
 class Span(msgspec.Struct, frozen=True):
@@ -85,6 +92,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     tag: str
     description: str
     tenant: Annotated[str, about("Without `tenants`, all those of the period, separated by ` / `.")] = ""
+    flat: str = ""
     span: Annotated[Span | None, about("The part of the period that the row covers.")] = None
     kind: str
     unit: str
@@ -115,13 +123,69 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     totals: Annotated[list[Row], about("One for each kind that has selected meters.")]
 
 
+class SheetReading(msgspec.Struct, frozen=True):
+    """A reading as the meter's display shows it. The texts are empty if it is unknown."""
+
+    value: str
+    time: str
+    is_by_hand: bool = False
+
+
+class SheetMeter(msgspec.Struct, frozen=True):
+    """One physical meter."""
+
+    number: str
+    first: SheetReading
+    last: SheetReading
+
+
+class SheetLine(msgspec.Struct, frozen=True):
+    """A tag with the meters that it had, or a total. The amounts are empty if they are unknown."""
+
+    medium: str
+    label: str
+    meters: list[SheetMeter]
+    ratio: str
+    consumption: str
+    previous: str
+
+
+class Sheet(msgspec.Struct, frozen=True, kw_only=True):
+    """What one tenant is sent."""
+
+    openapi_name: ClassVar[str] = "TenantSheet"
+
+    tenant: str
+    flat: str
+    period: str
+    is_billed: Annotated[bool, about("False for what seems to be no flat, such as the house connection.")]
+    lines: list[SheetLine]
+    totals: list[SheetLine]
+
+
+class Sheets(msgspec.Struct, frozen=True):
+    """The sheets of a period."""
+
+    openapi_name: ClassVar[str] = "TenantSheets"
+
+    language: Language
+    words: dict[str, str]
+    building: str
+    sender: str
+    issued: str
+    sheets: list[Sheet]
+
+
 class NewEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A fact about meters that their readings cannot show. Readings are in the unit of the table."""
 
     openapi_name: ClassVar[str] = "NewMeterEntry"
 
     kind: Literal["tenant", "replaced", "same", "reading", "leave-out"]
-    tag: Annotated[list[str], about("Names or patterns of the meters. Only one if the entry has a reading.")]
+    tag: Annotated[
+        list[str], about("Names or patterns of the meters. Only one if the entry has a reading.")
+    ] = []
+    flat: Annotated[str | None, about("With `tenant`, instead of `tag`: the flat.")] = None
     day: Annotated[str, about("A local day, such as `2026-04-16`.")]
     tenant: Annotated[str, msgspec.Meta(max_length=100), about("With `tenant`. Empty for nobody.")] | None = (
         None
@@ -133,10 +197,33 @@ class NewEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     )
     time: Annotated[str | None, about("With `reading`: the local time. Default: `00:00`.")] = None
     last_day: Annotated[str | None, about("With `leave-out`. Default: `day`.")] = None
+    unit: Annotated[str | None, about("Of the readings. Default: that of the table.")] = None
+    confirm: Annotated[bool, about("Add the entry although it does not fit the readings.")] = False
+
+
+class ReadingsFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A CSV file or workbook with the columns `meter`, `day`, `reading`, and optionally `time` and `unit`."""
+
+    content: bytes
+    confirm: Annotated[bool, about("Add the readings although some do not fit.")] = False
+
+
+class ReadingsQuery(msgspec.Struct, frozen=True):
+    """A meter and a day."""
+
+    tag: str
+    day: Annotated[str, about("Default: the last day of the past year on which the reading jumped.")] = ""
+
+
+class NearbyReadings(msgspec.Struct, frozen=True):
+    """The times and values of a meter's readings around a day, in the unit of the table."""
+
+    day: Annotated[str, about("Empty if none was given, and the reading has not jumped.")]
+    readings: list[tuple[str, float]]
 
 
 class ListedEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """An entry of one meter."""
+    """An entry of one meter, or of a flat."""
 
     openapi_name: ClassVar[str] = "MeterEntry"
 
@@ -146,6 +233,7 @@ class ListedEntry(msgspec.Struct, frozen=True, kw_only=True):
     day: str
     text: str
     by: Annotated[str, about("Empty if the gateway has added the entry.")]
+    flat: Annotated[str, about("For the move of a flat, whose `tag` ends in `/*`.")] = ""
 
 
 class EntryMeter(msgspec.Struct, frozen=True):
@@ -155,6 +243,9 @@ class EntryMeter(msgspec.Struct, frozen=True):
     tenant: str
     unit: str
     is_detail: bool
+    flat: str = ""
+    own_unit: Annotated[str, about("That of its tag.")] = ""
+    ratio: Annotated[float, about("The CT ratio that its readings include.")] = 1
 
 
 class EntryList(msgspec.Struct, frozen=True):

@@ -22,11 +22,13 @@ from gateway.features.consumption.model import (
     EntryList,
     Figure,
     Row,
+    SheetQuery,
+    Sheets,
     Table,
 )
 from gateway.features.consumption.periods import RANGE_DAYS_MAX
 
-_DEFAULTS: Final = msgspec.to_builtins(ConsumptionQuery())
+_DEFAULTS: Final = msgspec.to_builtins(SheetQuery())
 
 
 class _EntriesQuery(msgspec.Struct, frozen=True):
@@ -94,7 +96,23 @@ async def _headline(request: PageRequest, query: ConsumptionQuery, table: Table)
 async def _show_entries(request: PageRequest) -> dict[str, Any]:
     listing = msgspec.convert(await request.read("/consumption/entries"), EntryList)
     back = request.fields(_EntriesQuery).back
-    return {"entries": listing.entries, "meters": listing.meters, "texts": texts, "back": back}
+    flats: dict[str, set[str]] = {}
+    for meter in sorted(listing.meters, key=lambda meter: meter.tag):
+        flats.setdefault(meter.tag.partition("/")[0], set()).add(meter.flat)
+    devices = {name: "" if flat == name else flat for name, (flat, *others) in flats.items() if not others}
+    return {
+        "entries": listing.entries,
+        "meters": listing.meters,
+        "devices": devices,
+        "texts": texts,
+        "back": back,
+    }
+
+
+async def _show_sheets(request: PageRequest) -> dict[str, Any]:
+    query = request.fields(SheetQuery)
+    bills = msgspec.convert(await request.read("/consumption/sheets", query=_query_text(query)), Sheets)
+    return {"bills": bills, "words": bills.words, "link": partial(_query_text, query)}
 
 
 def _change(table: Table, row: Row) -> str:
@@ -140,6 +158,13 @@ PAGES: Final = (
         show=_show_entries,
         section=METERS,
         scripts=("consumption-entries.js",),
+    ),
+    Page(
+        path="/consumption/sheets",
+        template="consumption_sheets.html",
+        show=_show_sheets,
+        section=METERS,
+        scripts=("consumption.js",),
     ),
     Panel(slot="tag-warnings", template="consumption_units.html", show=_show_unit_warnings),
 )

@@ -19,6 +19,7 @@ _LAST_YEAR: Final = 2200
 # Limit (Status API): Days in a range of the consumption table.
 # Beyond: 400.
 RANGE_DAYS_MAX: Final = 3660
+DAY_NS: Final = 24 * HOUR_S * NS_PER_S
 _DAY_STEPS_MAX: Final = 62  # a longer range has a step for each month
 
 
@@ -76,6 +77,12 @@ class LocalPeriod(NamedTuple):
 def local_time(time_ns: int, zone: tzinfo) -> str:
     """Return a time as RFC 3339 in a zone, in whole seconds."""
     return datetime.fromtimestamp(time_ns // NS_PER_S, zone).isoformat()
+
+
+def day_bounds(from_ns: int, to_ns: int, zone: tzinfo) -> list[int]:
+    """Return the boundaries of the days that cover a range."""
+    first, last = (Every("day").number_at(time_ns, zone) for time_ns in (from_ns, to_ns))
+    return [Every("day").start_ns(number, zone) for number in range(first, last + 2)]
 
 
 def parse_day(field: str, text: str) -> date:

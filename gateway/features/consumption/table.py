@@ -4,52 +4,46 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from itertools import groupby, pairwise
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from gateway.api.management.tags.catalogue import machine_zone
 from gateway.api.request import ApiError
 from gateway.core.consumption import Consumption, Doubt
-from gateway.core.meter_entries import DatedEntry
+from gateway.features.consumption.building import Building, BuildingSource
 from gateway.features.consumption.figures import figures, portion
 from gateway.features.consumption.meters import Meter, kinds_of, matching_meters
 from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Kind, Row, Span, Table
-from gateway.features.consumption.periods import LocalPeriod, local_time
-from gateway.features.consumption.tenants import Tenancy, shared_devices, tenancies
-from gateway.features.consumption.texts import entry_text, period_title
+from gateway.features.consumption.periods import local_time, requested_period
+from gateway.features.consumption.tenants import Tenancy
+from gateway.features.consumption.texts import entry_text
 from gateway.features.consumption.totals import total_row
 
 _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
 _HIDDEN_MOVES: Final = frozenset({Doubt.JUMP, Doubt.STUCK, Doubt.OTHER_UNIT})  # despite equal readings
 OTHER_TENANT: Final = "the meter had another tenant"
 
-Results: TypeAlias = Mapping[str, Sequence[Consumption] | str]
-"""The periods of each tag, or why the history does not have it."""
 
-
-async def build_table(
-    query: ConsumptionQuery,
-    meters: Sequence[Meter],
-    period: LocalPeriod,
-    now_ns: int,
-    read: Callable[[Sequence[Meter], Sequence[int]], Awaitable[Results]],
-    *,
-    entries: Mapping[str, Sequence[DatedEntry]],
-) -> Table:
-    """Return the table for a query. `read` queries the history between boundaries. Raises `ApiError`."""
+async def build_table(query: ConsumptionQuery, building: Building, source: BuildingSource) -> Table:
+    """Return the table for a query. Raises `ApiError`."""
+    now_ns, named, read = building.now_ns, {*query.tag, *query.total}, partial(source.read, building)
+    period = requested_period(query, building.zone, now_ns)
+    since_ns = period.shifted(-1).start_ns
+    meters = [
+        m for m in building.meters if m.removed_ns is None or m.removed_ns > since_ns or m.point.name in named
+    ]
     listed = _listed(query, meters)
     selected = {meter.point.name for meter in matching_meters("total", query.total, meters)}
     time_text = cache(partial(local_time, zone=period.zone))
     until_ns = min(period.end_ns, max(now_ns, period.start_ns + 1))
     bounds = period.step_bounds() if query.steps else []
-    ends_ns = period.shifted(-1).start_ns, period.start_ns, until_ns
+    ends_ns = since_ns, period.start_ns, until_ns
     listed = listed if query.moved else _of_kind(query, listed)
     periods = await read(listed, ends_ns)
-    named = {*query.tag, *query.total}
     idle = [
         m for m in listed if query.moved and m.point.name not in named and _is_idle(m, periods[m.point.name])
     ]
@@ -61,13 +55,13 @@ async def build_table(
     begun = [bound for bound in bounds if bound < until_ns]
     step_ends_ns = [*begun, until_ns] if begun else []
     steps = await read(listed, step_ends_ns) if begun else {}
-    rows, in_totals, shared = [], [], shared_devices(entries)
+    rows, in_totals = [], []
     for number, meter in enumerate(listed, start=1):
-        name, shared_ns = meter.point.name, shared.get(meter.point.device, ())
-        source = _RowSource(
-            meter, entries.get(name, ()), shared_ns, ends_ns, periods[name], steps.get(name, ()), time_text
+        name = meter.point.name
+        known = _RowSource(
+            meter, building.tenancies[name], ends_ns, periods[name], steps.get(name, ()), time_text
         )
-        whole, *split = source.rows(len(begun), is_selected=name in selected, is_split=query.tenants)
+        whole, *split = known.rows(len(begun), is_selected=name in selected, is_split=query.tenants)
         rows += split or [whole]
         in_totals += [(meter, whole)] * whole.is_in_total
         if not number % _ROWS_PER_STEP:
@@ -94,8 +88,7 @@ class _RowSource(NamedTuple):
     """Everything that is known about one meter."""
 
     meter: Meter
-    entries: Sequence[DatedEntry]
-    shared_ns: Collection[int]  # from `shared_devices`
+    tenancies: Sequence[Tenancy]
     ends_ns: tuple[int, int, int]  # of the previous and the current period
     periods: Sequence[Consumption] | str
     steps: Sequence[Consumption] | str
@@ -105,27 +98,28 @@ class _RowSource(NamedTuple):
         """Return the row of the whole period, and then those of its tenants if they are wanted and differ."""
         previous_ns, start_ns, until_ns = self.ends_ns
         stays = [
-            item
-            for item in tenancies(self.meter, self.entries, previous_ns, until_ns, shared_ns=self.shared_ns)
-            if item.end_ns > start_ns
+            item._replace(start_ns=max(item.start_ns, previous_ns), end_ns=min(item.end_ns, until_ns))
+            for item in self.tenancies
+            if item.start_ns < until_ns and start_ns < item.end_ns
         ]
         tenant, description = (
             " / ".join(filter(None, dict.fromkeys(texts))) for texts in list(zip(*stays, strict=True))[2:4]
         )
         row = partial(self._row, step_count, is_selected=is_selected)
-        guesses = tuple(guess for stay in stays for guess in stay.guesses)
-        whole = row(Tenancy(previous_ns, until_ns, tenant, description, None, guesses), stays)
+        whole = row(Tenancy(previous_ns, until_ns, tenant, description), stays)
         is_shared = len(stays) > 1 or stays[0].start_ns > previous_ns
         return [whole, *(row(stay, [stay]) for stay in stays if is_split and is_shared)]
 
     def _row(self, step_count: int, stay: Tenancy, sources: Sequence[Tenancy], *, is_selected: bool) -> Row:
         meter, start_ns = self.meter, self.ends_ns[1]
         previous, current = self._figures(self.periods, 2, stay)
-        moves = [entry_text(item.entry.entry) for item in sources if item.entry and item.start_ns >= start_ns]
+        begun = [item.entry for item in sources if item.entry and item.start_ns >= start_ns]
+        moves = [entry_text(item.entry) for item in begun if item.kind == "tenant"]
         return Row(
             tag=meter.point.name,
             description=stay.description,
             tenant=stay.tenant,
+            flat=meter.flat.name,
             span=Span(self.time_text(max(stay.start_ns, start_ns)), self.time_text(stay.end_ns)),
             kind=meter.kind.key,
             unit=meter.kind.unit,
@@ -143,27 +137,11 @@ class _RowSource(NamedTuple):
             self.meter, [portion(item, stay.start_ns, stay.end_ns) for item in periods], self.time_text
         )
         return [
-            _with_guesses(figure, period, stay)
+            figure
             if stay.start_ns < period.end_ns and period.start_ns < stay.end_ns
             else Figure(reason=OTHER_TENANT)
             for period, figure in zip(periods, own, strict=True)
         ]
-
-
-def _with_guesses(figure: Figure, period: Consumption, stay: Tenancy) -> Figure:
-    """Mark a figure that may belong to another tenant. The reason names nobody, because tenants read it."""
-    days = [
-        guess.day
-        for guess in stay.guesses
-        if guess.start_ns < period.end_ns and period.start_ns < guess.end_ns
-    ]
-    if not days or figure.consumption is None:
-        return figure
-    reasons = [
-        f"the description changed on {period_title(day)}, and no entry says who the tenant is from that day"
-        for day in dict.fromkeys(days)
-    ]
-    return replace(figure, state="estimate", reason="; ".join(filter(None, [*reasons, figure.reason])))
 
 
 def _tenant_order(row: Row) -> tuple[bool, list[str]]:

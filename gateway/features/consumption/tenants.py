@@ -1,23 +1,23 @@
-"""Who had a meter when: its dated descriptions and the entries about tenants, as one list."""
+"""Who had a meter when.
+
+1. A meter belongs to one flat. A move is an entry of the flat, or of that meter alone.
+2. From a move on, the tenant is that of the latest move, whatever the description says.
+3. Before the first move, the tenant is the description that the flat had at the time.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from itertools import takewhile
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
-from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
+from msgspec.structs import replace
+
+from gateway.core.meter_entries import TENANT_KINDS, DatedEntry, flat_meters
 from gateway.features.consumption.meters import Meter
 
 _LONG_AGO_NS: Final = -(1 << 63)
-
-
-class Guess(NamedTuple):
-    """A time for which the entries and a changed description leave the tenant open."""
-
-    start_ns: int
-    end_ns: int
-    day: str  # of the change
+_NEVER_NS: Final = 1 << 63
 
 
 class Tenancy(NamedTuple):
@@ -27,111 +27,99 @@ class Tenancy(NamedTuple):
     end_ns: int
     tenant: str
     description: str  # the tenant, followed by the tag's own description
-    entry: DatedEntry | None  # the user's entry from which the tenant is known
-    guesses: tuple[Guess, ...] = ()
+    entry: DatedEntry | None = None  # the move or changed description with which it begins
 
 
-def shared_devices(entries: Mapping[str, Sequence[DatedEntry]]) -> dict[str, set[int]]:
-    """Return each device's changes of description at which entries gave its meters different tenants."""
-    events = sorted(
-        (entry.start_ns, entry.kind, name, entry.entry.tenant)
-        for name, listed in entries.items()
-        for entry in listed
-        if entry.kind in TENANT_KINDS
-    )
-    tenants: dict[str, dict[str, str]] = {}
-    shared: dict[str, set[int]] = {}
-    for at_ns, kind, name, tenant in events:
-        device = name.partition("/")[0]
-        of_device = tenants.setdefault(device, {})
-        if kind == "tenant":
-            of_device[name] = tenant
-        elif len(set(of_device.values())) > 1:
-            shared.setdefault(device, set()).add(at_ns)
-    return shared
+class _Descriptions:
+    """The descriptions of one meter over time."""
+
+    def __init__(self, meter: Meter, entries: Sequence[DatedEntry]) -> None:
+        self._current: Final = meter.tenant, meter.description
+        noted = [item for item in entries if item.kind == "description"]
+        # The other gateway of a pair may have got the same change on a later day.
+        self.changes: Final = noted[:1] + [b for a, b in pairwise(noted) if a.entry.former != b.entry.former]
+
+    def at(self, time_ns: int) -> tuple[str, str]:
+        """Return the device's description and the tag's own. An entry says what they were before it."""
+        later = (item.entry.former for item in self.changes if item.start_ns > time_ns)
+        name, whole = next(later, self._current)
+        return name, whole.removeprefix(name).removeprefix(", ")
 
 
 def tenancies(
-    meter: Meter, entries: Sequence[DatedEntry], start_ns: int, end_ns: int, *, shared_ns: Collection[int]
-) -> list[Tenancy]:
-    """Return the consecutive tenancies of a range.
-
-    `entries` are the meter's, oldest first. `shared_ns` is from `shared_devices`.
-    """
-    moves = _moves(meter, entries, shared_ns)
-    ends_ns = [*(move.start_ns for move, _ in moves[1:]), end_ns]
-    result: list[Tenancy] = []
-    for (move, unclear_day), until_ns in zip(moves, ends_ns, strict=True):
-        part = move._replace(start_ns=max(move.start_ns, start_ns), end_ns=min(until_ns, end_ns))
-        if part.start_ns >= part.end_ns:
-            continue
-        if result and (result[-1].tenant, result[-1].description) == (part.tenant, part.description):
-            whole = result.pop()._replace(end_ns=part.end_ns)
-        else:
-            whole = part
-        guesses = [Guess(part.start_ns, part.end_ns, unclear_day)] if unclear_day else []
-        result.append(whole._replace(guesses=(*whole.guesses, *guesses)))
+    meters: Sequence[Meter], entries: Mapping[str, Sequence[DatedEntry]]
+) -> dict[str, list[Tenancy]]:
+    """Return the consecutive tenancies of each meter, for all times. `entries` is from `EntryBook.by_tag`."""
+    flats: dict[str, list[Meter]] = {}
+    for meter in meters:
+        flats.setdefault(meter.flat.identity, []).append(meter)
+    released: dict[str, dict[str, list[DatedEntry]]] = {}  # by device and tag
+    for name, listed in entries.items():
+        if events := [item for item in listed if item.kind in TENANT_KINDS and item.entry.version == 1]:
+            released.setdefault(name.partition("/")[0], {})[name] = events
+    result = {}
+    for flat, members in flats.items():
+        described = {m.point.name: _Descriptions(m, entries.get(m.point.name, ())) for m in members}
+        host = next((described[m.point.name] for m in members if m.point.device == m.flat.name), None)
+        is_alike = len({meter.tenant for meter in members}) == 1
+        for meter in members:
+            name, own = meter.point.name, described[meter.point.name]
+            moves = [
+                *_released_moves(name, own, released.get(meter.point.device, {})),
+                *entries.get(flat_meters(flat), ()),
+                *(item for item in entries.get(name, ()) if item.kind == "tenant"),
+            ]
+            is_own = meter.point.device == meter.flat.name or (host is None and is_alike)
+            result[name] = _tenancies(moves, own, own if is_own else host or meter.flat.name)
     return result
 
 
-def _moves(
-    meter: Meter, entries: Sequence[DatedEntry], shared_ns: Collection[int]
-) -> list[tuple[Tenancy, str]]:
-    """Return the name from each entry on, without the ends, and the day of a change that makes it a guess.
+def _tenancies(moves: Sequence[DatedEntry], own: _Descriptions, flat: _Descriptions | str) -> list[Tenancy]:
+    """`flat` has the flat's description, or is its name. Of the moves of one day, the last one counts."""
 
-    An entry about a description says what it was before. So if that entry is withdrawn, as after a
-    misspelling, the next description applies earlier. A new description is a new tenant, unless the next
-    entry gives that tenant's first day. Where it can also mean something else, the result is a guess.
+    def described(time_ns: int) -> str:
+        return flat if isinstance(flat, str) else flat.at(time_ns)[0]
+
+    by_start = {move.start_ns: move for move in moves}
+    events = {item.start_ns: item for item in own.changes + ([] if isinstance(flat, str) else flat.changes)}
+    events |= by_start
+    first_ns, tenant, result = min(by_start, default=_NEVER_NS), described(_LONG_AGO_NS), list[Tenancy]()
+    # A description that already names the first entered tenant does not start that tenancy early.
+    announced = by_start[first_ns].entry.tenant if by_start else None
+    for at_ns in (_LONG_AGO_NS, *sorted(events)):
+        if at_ns in by_start:
+            tenant = by_start[at_ns].entry.tenant
+        elif at_ns < first_ns and not described(at_ns) == announced == described(first_ns - 1):
+            tenant = described(at_ns)
+        description = ", ".join(filter(None, [tenant, own.at(at_ns)[1]]))
+        if not result or (result[-1].tenant, result[-1].description) != (tenant, description):
+            result[-1:] = [last._replace(end_ns=at_ns) for last in result[-1:]]
+            result.append(Tenancy(at_ns, _NEVER_NS, tenant, description, events.get(at_ns)))
+    return result
+
+
+def _released_moves(
+    name: str, described: _Descriptions, device: Mapping[str, Sequence[DatedEntry]]
+) -> Iterator[DatedEntry]:
+    """Yield the changed descriptions with which 0.6.0 has ended an entered tenancy, so its bills stay.
+
+    It did not if an entry since the last right description, or the next entry, named the same tenant, or if
+    the device's meters had different tenants. `device` has the entries that it stored about tenants.
     """
-    events = _events(entries)
-    descriptions = [(meter.tenant, meter.description)]  # before the first event, and after each
-    for event in reversed(events):
-        descriptions.append(event.entry.former if event.kind == "description" else descriptions[-1])
-    descriptions.reverse()
-    configured = descriptions[0]
-    tenant, source, unclear_day = configured[0], None, ""
-    missed: set[str] = set()  # the tenants that were entered since the description was last right
-    moves = [(Tenancy(_LONG_AGO_NS, 0, *configured, None), "")]
-    for number, event in enumerate(events, start=1):
-        former, configured = configured, descriptions[number]
-        name = configured[0]
+    moves = {tag: [item for item in events if item.kind == "tenant"] for tag, events in device.items()}
+    tenant, entered, is_entered = None, set[str](), False
+    for event in sorted(device.get(name, ()), key=lambda item: (item.start_ns, item.kind)):
+        at_ns, new = event.start_ns, described.at(event.start_ns)[0]
         if event.kind == "tenant":
-            tenant, source, unclear_day = event.entry.tenant, event, ""
-            missed.add(tenant)
-        elif name == tenant != former[0]:
-            unclear_day = ""
-        elif name != former[0]:
-            later = _entered_during(name, events[number:], descriptions[number + 1 :])
-            if later[:1] != [name]:
-                # The description may only be catching up, or be that of a device with several tenants.
-                is_kept = source is not None and (name in missed or event.start_ns in shared_ns)
-                unclear_day = event.entry.day if is_kept or name in later else ""
-                if not is_kept:
-                    tenant, source = name, None
-        if name == tenant:
-            missed.clear()
-        label = configured[1].removeprefix(name).removeprefix(", ")
-        description = ", ".join(filter(None, [tenant, label]))
-        moves.append((Tenancy(event.start_ns, 0, tenant, description, source), unclear_day))
-    return moves
-
-
-def _entered_during(
-    name: str, later: Sequence[DatedEntry], descriptions: Sequence[tuple[str, str]]
-) -> list[str]:
-    """Return the tenants of the later entries, for as long as the description has a name."""
-    events = takewhile(lambda pair: pair[1][0] == name, zip(later, descriptions, strict=True))
-    return [event.entry.tenant for event, _ in events if event.kind == "tenant"]
-
-
-def _events(entries: Sequence[DatedEntry]) -> list[DatedEntry]:
-    """Return the entries about tenants. On the same day, the user's entry is last."""
-    events: list[DatedEntry] = []
-    former = None
-    for entry in sorted((e for e in entries if e.kind in TENANT_KINDS), key=lambda e: (e.start_ns, e.kind)):
-        if entry.kind == "description":
-            if entry.entry.former == former:  # the other gateway of a pair got the same change on a later day
-                continue
-            former = entry.entry.former
-        events.append(entry)
-    return events
+            tenant, is_entered = event.entry.tenant, True
+            entered.add(tenant)
+        elif tenant not in {None, new} and new != described.at(at_ns - 1)[0]:
+            later = [item for item in moves[name] if item.start_ns >= at_ns][:1]
+            is_announced = any(item.entry.tenant == new == described.at(item.start_ns)[0] for item in later)
+            earlier = ([item for item in items if item.start_ns < at_ns] for items in moves.values())
+            is_shared = len({items[-1].entry.tenant for items in earlier if items}) > 1
+            if not (is_announced or (is_entered and (new in entered or is_shared))):
+                tenant, is_entered = new, False
+                yield event._replace(entry=replace(event.entry, tenant=new))
+        if new == tenant:
+            entered.clear()

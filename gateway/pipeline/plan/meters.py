@@ -6,7 +6,7 @@ A unit alone never decides, because a tag in kWh may be today's energy, a set-po
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from gateway.config.tags.device_tags import filter_tags, per_template
 from gateway.config.tags.virtual import VirtualTag, is_over_time
@@ -18,6 +18,10 @@ if TYPE_CHECKING:
     from gateway.config.keys.meter_key import MeterKey
     from gateway.config.site import Site, TagSpec
     from gateway.config.tag import Tag
+
+HAND_DRIVER: Final = "memory"  # its meters are only read by hand
+_NEVER_NS: Final = 1 << 62
+_STALE_AFTER_NS: Final = 3_600_000_000_000  # the default of devices that send messages
 
 
 def meter_key(model: Tag) -> MeterKey | None:
@@ -61,7 +65,46 @@ def meter_facts(site: Site, spec: TagSpec, inputs_of: Callable[[str], Iterable[s
         is_part=key is not None and key.overlaps is not None,
         sources=tuple(sources)[1:],
         overlaps=tuple([total for source in sources for total in _overlapped(site, source)]),
+        flat=_flat(site, spec),
     )
+
+
+def _flat(site: Site, spec: TagSpec) -> str:
+    """Return the identity of a meter's flat. The name of a device stands for the flat of that device."""
+    key = meter_key(spec.model)
+    name, seen = (key and key.flat.strip()) or spec.point.device, set[str]()
+    while (device := site.devices.get(name)) is not None:
+        seen.add(name)
+        if not (flat := device.model.billing_keys().get("flat", "").strip()) or flat in seen:
+            return device.uids.device or name
+        name = flat
+    return name
+
+
+def read_interval_ns(site: Site, spec: TagSpec) -> int:
+    """Return the longest time between two readings of a tag while it is good."""
+    tag, device = spec.model, site.devices[spec.point.device]
+    if isinstance(tag, VirtualTag):
+        return 0
+    if device.driver == HAND_DRIVER:
+        return _NEVER_NS
+    if tag.is_message_field:
+        limits_ns = (getattr(model, "stale_after_ns", None) for model in (tag, device.model))
+        return next(filter(None, limits_ns), _STALE_AFTER_NS)
+    return site.scans[tag.scan].every_ns if tag.scan in site.scans else 0
+
+
+def is_plain_sum(spec: TagSpec) -> bool:
+    """Return whether a tag is read from a device, or only adds up other tags with constant factors."""
+    if not isinstance(model := spec.model, VirtualTag):
+        return True
+    from gateway.pipeline.plan.calculated.linear_terms import linear_terms
+    from gateway.pipeline.plan.calculated.written_expression import written_expression
+
+    written = written_expression(model)
+    if written is None or written.function or model.convert is not None or "prev" in written.references:
+        return False
+    return all(written.reference(term) for term, _ in linear_terms(written.tree))
 
 
 def _overlapped(site: Site, name: str) -> Iterator[str]:

@@ -67,7 +67,10 @@ class HistoryNames:
                 device, _, tag = self._removed_names[identity].partition("/")
                 point = Point(device=device, tag=tag, type=removed.type, unit=removed.unit)
                 facts = msgspec.structs.replace(
-                    stored, sources=names(stored.sources), overlaps=names(stored.overlaps)
+                    stored,
+                    sources=names(stored.sources),
+                    overlaps=names(stored.overlaps),
+                    flat=stored.flat or identity.partition("/")[0],
                 )
                 meters.append(RemovedMeter(point, facts, removed.removed_ns))
         return meters

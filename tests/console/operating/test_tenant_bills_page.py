@@ -13,6 +13,7 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from tests.console.console_process import start_site
+from tests.console.form_rig import apply_draft
 from tests.console.page_rig import FIND, SCRIPT
 from tests.features.consumption.consumption_rig import copy_journal
 from tests.features.consumption.tenant_model import TenantBuilding, tenant_config
@@ -31,13 +32,16 @@ MOVE = (START + timedelta(days=130)).replace(day=16)
 @pytest.fixture(scope="module")
 def building():
     days, moves = (END - START).days, [(MOVE - START).days]
-    return TenantBuilding(1, START.isoformat(), days, scan_s=3600, incidents=["used meter"], move_days=moves)
+    events = {"incidents": ["used meter"], "move_days": moves, "eventful": ["flat-1/energy"]}
+    return TenantBuilding(1, START.isoformat(), days, scan_s=3600, **events)
 
 
 @pytest.fixture(scope="module")
 def console(plant, building, tmp_path_factory):
     def change(config):
         config |= tenant_config(f"127.0.0.1:{plant.port}") | {"scan": {"normal": "5s"}}
+        config["bills"] = {"building": "Mill Lane 4", "sender": "Estate office\nMarket Square 1"}
+        config["devices"]["flat-1"]["tags"]["energy"]["meter"]["number"] = "00112233"
 
     folder = tmp_path_factory.mktemp("site")
     copy_journal(RecordedBuilding(building, keep_days=30), folder / "state/journal")
@@ -59,10 +63,7 @@ def fill_in(page, entry):
     page.click("#add-entry")
     page.select_option("[name=kind]", entry["kind"])
     [tag] = entry["tag"]
-    page.select_option(
-        "[name=tag]",
-        **{"label": f"All 2 registers of Tenant 0 of {tag[:-2]}"} if "*" in tag else {"value": tag},
-    )
+    page.select_option("[name=tag]", tag.replace("flat-", "Flat ") if "*" in tag else tag)
     for name in entry.keys() - {"kind", "tag"}:
         page.fill(f"#entry-dialog [name={name}]", str(entry[name]))
 
@@ -81,13 +82,25 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     page.click("#range button")
     page.wait_for_url("**from=*")
     page.click("a:text-is('Entries')")
+    page.click("text=Flats …")
+    for flat in building.moves:
+        page.fill(f"[data-device={flat}]", flat.replace("flat-", "Flat "))
+    with page.expect_navigation():
+        page.click("#flats-dialog .main")
+    apply_draft(page)
+    page.reload()
+    assert len(building.entries) + 2 <= 8  # with the forms that assign the flats and apply them
     for entry in building.entries:
         fill_in(page, entry)
         with page.expect_navigation():
             page.click("#entry-dialog .main")
-    fill_in(page, building.entries[1] | {"day": "2199-01-01"})
+    assert page.locator("#entries tbody tr").count() == len(building.entries)
+    replacement = building.entries[1]
+    fill_in(page, replacement | {"old_reading": replacement["old_reading"] * 10})
     page.click("#entry-dialog .main")
-    page.wait_for_selector("#entry-dialog [role=alert]:has-text('or earlier')")
+    page.wait_for_selector("#entry-dialog [role=alert]:has-text('does not fit')")
+    page.wait_for_selector(f"#nearby:has-text('{replacement['day']}')")
+    assert page.is_visible("#entry-dialog [name=confirm]")
     page.add_script_tag(path=SCRIPT)
     assert page.evaluate(FIND, None) == []
     page.click("#entry-dialog [data-cancel]")
@@ -95,11 +108,7 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     assert page.locator("#meters tbody tr").count() == 6
     assert page.locator(".usage-chart li").count() == 12
 
-    page.add_init_script("window.print = () => { window.printed = true; }")
-    page.click("a:text-is('Print …')")
-    page.wait_for_function("window.printed")
-    page.add_script_tag(path=SCRIPT)
-    assert page.evaluate(FIND, None) == []
+    page.click("a:text-is('By tenant')")
     true = {
         (name, tenant): amount
         for name in building.meters
@@ -125,16 +134,28 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     for path in ("/metrics", "/v1/status", "/v1/points", "/v1/consumption", "/v1/consumption/entries"):
         assert b"Tenant" not in console.gateway.get(path).body, path
 
+    assert [row for row in rows if row["state"] != "exact"] == []
+    page.click("a:text-is('Sheets …')")
+    page.click("a:text-is('Deutsch')")
+    page.wait_for_selector(".bill[lang=de]")
+    page.evaluate("window.print = () => { window.printed = true; }; 0")
+    page.click("#print")
+    assert page.evaluate("window.printed")
+    page.add_script_tag(path=SCRIPT)
+    assert page.evaluate(FIND, None) == []
+    assert (
+        page.locator(f".bill:has-text('Nr. 00112233'):has-text('Nr. {replacement['number']}')").count() >= 1
+    )
+    assert not re.search("flat-\\d+/|≈", page.inner_text("#sheets"))
     page.set_viewport_size({"width": 360, "height": 700})
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     page.emulate_media(media="print")
-    sheets = [
-        re.findall(r"Tenant \d of flat-\d+", text) for text in page.locator(".usage-sheet").all_inner_texts()
-    ]
+    sheets = [re.findall(r"Tenant \d of flat-\d+", text) for text in page.locator(".bill").all_inner_texts()]
     assert [{*names} for names in sheets] == [
         {f"Tenant {n} of flat-{flat}"} for n in (0, 1) for flat in (1, 2, 10)
     ]
-    assert len(re.findall(rb"/Type /Page\b(?!s)", page.pdf(format="A4"))) == len(sheets)
+    page.evaluate("document.querySelector('#sheets input').checked = false")
+    assert len(re.findall(rb"/Type /Page\b(?!s)", page.pdf(format="A4"))) == len(sheets) - 1
 
 
 def test_a_command_adds_an_entry_that_an_engineer_withdraws_and_both_are_audited(open_page, console):
@@ -153,3 +174,19 @@ def test_a_command_adds_an_entry_that_an_engineer_withdraws_and_both_are_audited
         path.read_text() for path in (console.gateway.state / "audit").rglob("access*") if path.is_file()
     )
     assert len(re.findall("(?:add|withdraw) meter entry.*flat-1/water: Left out", audit)) == 2
+
+
+def test_a_table_of_readings_is_imported_by_a_form_and_by_a_command(open_page, console, tmp_path):
+    (file := tmp_path / "readings.csv").write_text(f"meter,day,reading\nflat-2/water,{MOVE},1.5\n")
+    page = open_page("anna", "consumption/entries")
+    page.click("text=Import readings …")
+    page.set_input_files("[name=file]", file)
+    page.click("#import-dialog .main")
+    page.wait_for_selector("#import-dialog [role=alert]:has-text('Row 2: the entry does not fit')")
+    page.check("#import-dialog [name=confirm]")
+    with page.expect_navigation():
+        page.click("#import-dialog .main")
+    assert "Read by hand" in page.inner_text("#entries")
+    added = json.loads(command(console, "meter-entries", "import", str(file), "--confirm", "--json").stdout)
+    command(console, "meter-entries", "withdraw", *(entry["id"] for entry in added["entries"]))
+    assert "Read by hand" not in command(console, "meter-entries").stdout

@@ -20,6 +20,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status.entry_book import EntryBook
 from tests.pipeline.journal import meter_model
+from tests.pipeline.journal.support import DAY_NS
 from tests.support.virtual_time import run
 
 
@@ -70,7 +71,7 @@ class ConsumptionRoutes:
 
         host = SimpleNamespace(
             compiled=lambda: compiled,
-            retention=True,
+            retention=SimpleNamespace(keep_ns=1100 * DAY_NS),
             wall_ns=past.site.clock.wall_ns,
             query=query,
             removed_meters=removed,

@@ -29,7 +29,9 @@ _INCIDENT_DAYS = 6
 class TenantBuilding(Building):
     """`entries` are request bodies, and `moves` has the first day of each tenant after the first."""
 
-    def __init__(self, seed, first_day, days, *, scan_s=1200, incidents=INCIDENTS, move_days=None):
+    def __init__(
+        self, seed, first_day, days, *, scan_s=1200, incidents=INCIDENTS, move_days=None, eventful=None
+    ):
         super().__init__(seed, first_day, days, scan_s=scan_s)
         self._dice, self.off, self.meters, self.entries = random.Random(seed), set(), {}, []
         self.hidden = {}  # the scans of each meter at which another one took its place
@@ -40,7 +42,8 @@ class TenantBuilding(Building):
                 self.moves[flat] = move_days or sorted(self._dice.sample(range(2, days - 2), 4))
                 for number, day in enumerate(self.moves[flat], start=1):
                     self._enter("tenant", f"{flat}/*", day, tenant=f"Tenant {number} of {flat}")
-            self.meters[make.name] = self._eventful_meter(make, incidents, days)
+            own = incidents if eventful is None or make.name in eventful else []
+            self.meters[make.name] = self._eventful_meter(make, own, days)
 
     def date(self, day):
         return datetime.fromtimestamp(self.days_ns[day] // S, self.zone).date().isoformat()
@@ -105,8 +108,11 @@ class TenantBuilding(Building):
                 self.new_ratios[name] = self.times_ns[end] - S
                 self._enter("leave-out", name, 0, last_day=self.date(last))
                 self._enter("same", name, dice.randint(0, last))
-                for day in {0, last, *(day for day in moves if day <= last)}:
-                    self._enter("reading", name, day, reading=noted(levels[self._scan(day) - 1]))
+                for day in sorted({0, last, *(day for day in moves if day <= last)}):
+                    reading = noted(levels[self._scan(day) - 1])
+                    self._enter(
+                        "reading", name, day, reading=reading, confirm=not day
+                    )  # against the day before
                 continue
             if incident == "wrong days":
                 factor = dice.choice([40, 65_536])
@@ -151,7 +157,7 @@ def kept_records(seed, days):
         tenant = tenants[day] = dice.choice(names)
         edited = max(descriptions)
         is_editable = edited < day and descriptions[edited] != tenant
-        if is_editable and dice.random() < 0.4:
+        if is_editable and not entries and dice.random() < 0.4:  # after an entry, only entries count
             descriptions[day] = tenant
             continue
         entries.append((day, dice.choice(["*", "energy"]), tenant))

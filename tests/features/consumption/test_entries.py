@@ -20,7 +20,7 @@ from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.presentation import with_current_uids
-from gateway.pipeline.status.entry_book import FILE, EntryBook
+from gateway.pipeline.status.entry_book import FILE, EntryBook, entry_id
 from gateway.pipeline.status.recorded_tags import ConfiguredTags, RecordedTags
 from tests.features.consumption.consumption_rig import ConsumptionRoutes
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, CompactingJournal, SettableClock
@@ -139,10 +139,10 @@ def test_a_replacement_counts_both_meters_and_can_be_withdrawn(routes):
     entered = figure(routes, "d/used")
     text = "Replaced on 15 January 2026: the old meter ended at 8\u202f145.00 kWh, "
     text += "and meter 4711 began at 38\u202f005.00 kWh"
-    assert (entered["consumption"], entered["state"], entered["entries"]) == (310, "estimate", [text])
-    assert routes.csv_rows(tag="d/used", **JANUARY)[0]["reason"] == f"a reading was entered by hand; {text}"
+    assert (entered["consumption"], entered["state"], entered["entries"]) == (310, "exact", [text])
+    assert routes.csv_rows(tag="d/used", **JANUARY)[0]["reason"] == text
     assert figure(routes, "d/used", date="2026-01-16")["state"] == "exact"
-    assert (figure(routes, "d/rest")["consumption"], figure(routes, "d/rest")["state"]) == (2790, "estimate")
+    assert (figure(routes, "d/rest")["consumption"], figure(routes, "d/rest")["state"]) == (2790, "exact")
     assert routes.change("DELETE", f"/{key}").code == 200
     assert figure(routes, "d/used") == before != entered
     assert routes.audited == [
@@ -151,34 +151,76 @@ def test_a_replacement_counts_both_meters_and_can_be_withdrawn(routes):
     assert routes.change("DELETE", f"/{key}").code == 404
 
 
+def rejection(routes, **entry):
+    response = routes.change("POST", **entry)
+    assert (response.code, listed(routes), routes.audited) == (409, [], [])
+    return json.loads(response.body)["detail"].replace("\u202f", "")
+
+
 @pytest.mark.parametrize(
-    "mistake", [{"day": "2026-01-13"}, {"day": "2026-01-17"}, {"old_reading": 814}, {"reading": 380_050}]
+    "mistake",
+    [
+        {"day": "2026-01-14"},
+        {"day": "2026-01-16"},
+        {"old_reading": 814},
+        {"reading": 380_050},
+        {"old_reading": 38_005, "reading": 8145},
+        {"old_reading": 8145 / 30, "reading": 38_005 / 30},
+    ],
 )
-def test_a_replacement_that_contradicts_the_readings_says_so(routes, mistake):
-    routes.add(**USED | mistake)
-    assert "an entry does not fit the recorded readings" in figure(routes, "d/used")["reason"]
+def test_a_replacement_that_contradicts_the_readings_is_rejected_and_never_used(routes, mistake):
+    before, message = figure(routes, "d/used"), rejection(routes, **USED | mistake)
+    assert ("It would fit on 15 January 2026" in message) == ("day" in mistake)
+    routes.add(**USED | mistake, confirm=True)
+    after = figure(routes, "d/used")
+    assert after["consumption"] == before["consumption"]
+    assert "an entry does not fit the recorded readings" in after["reason"]
 
 
-def test_a_reading_by_hand_divides_an_outage_but_never_replaces_a_recorded_one(routes):
-    assert figure(routes, "d/silent")["consumption"] == 270
-    for tag in ("d/silent", "d/main"):
-        routes.add(kind="reading", tag=[tag], day="2026-02-01", reading=5310)
-    january, february = figure(routes, "d/silent"), figure(routes, "d/silent", date="2026-02")
-    assert (january["consumption"], january["last"], january["state"]) == (310, 5310, "estimate")
-    assert (february["consumption"], february["first"], february["entries"]) == (
-        130,
-        5310,
-        january["entries"],
-    )
-    assert figure(routes, "d/main")["consumption"] == 3100
+@pytest.mark.parametrize("old_reading", [8645, 81_452])
+def test_an_old_reading_far_above_the_recorded_one_needs_a_confirmation(routes, old_reading):
+    message = rejection(routes, **USED | {"old_reading": old_reading})
+    assert "8140.00 kWh on 2026-01-15 at 00:00 and 38010.00 kWh on 2026-01-16 at 00:00" in message
+    routes.add(**USED | {"old_reading": old_reading}, confirm=True)
+    assert figure(routes, "d/used")["consumption"] == old_reading - 8145 + 310
 
 
-@pytest.mark.parametrize("reading", [303_100, 303_150, 303_099.5])
-def test_a_reading_by_hand_that_agrees_with_its_day_changes_nothing(routes, reading):
-    routes.add(kind="reading", tag=["d/main"], day="2026-02-01", reading=reading)
-    for date in ("2026-01", "2026-02"):
-        main = figure(routes, "d/main", date=date)
-        assert (main["state"], main["entries"]) == ("exact", [])
+def test_the_form_gets_the_day_of_a_jump_and_the_readings_around_a_day(routes):
+    def nearby(**query):
+        body = json.loads(routes.get("/readings", **query).body)
+        return body["day"], [value for _, value in body["readings"]]
+
+    assert nearby(tag="d/frozen") == ("2026-01-15", [8070, 10])
+    assert nearby(tag="d/main") == ("", [])
+    assert nearby(tag="d/main", day="2026-01-03") == ("2026-01-03", [300_200, 300_300])
+
+
+def test_an_outage_at_a_boundary_gives_the_nearest_reading_with_its_time(routes):
+    for last, amount, time in (("01-29", 270, "2026-01-28T12"), ("01-31", 340, "2026-02-03T12")):
+        row = figure(routes, "d/silent", **{"from": "2026-01-01", "to": f"2026-{last}"})
+        assert (row["consumption"], row["last_time"][:13], row["state"]) == (amount, time, "estimate")
+    assert figure(routes, "d/silent", date="2026-02")["first"] == 5340
+
+
+@pytest.mark.parametrize(
+    ("tag", "time", "reading", "amount"),
+    [
+        ("d/silent", None, 5310, 310),
+        ("d/silent", "09:00", 5314, 314),
+        ("d/main", None, 303_100, 3100),
+        ("d/main", None, 303_150, 3150),
+        ("d/main", None, 303_099.5, 3099.5),
+        ("d/main", "11:00", 303_190, 3190),
+    ],
+)
+def test_the_entered_reading_of_its_day_is_that_of_a_boundary(routes, tag, time, reading, amount):
+    routes.add(kind="reading", tag=[tag], day="2026-02-01", time=time, reading=reading)
+    january, february = figure(routes, tag), figure(routes, tag, date="2026-02")
+    assert (january["consumption"], january["last"], february["first"]) == (amount, reading, reading)
+    assert january["last_time"] == february["first_time"] == f"2026-02-01T{time or '00:00'}:00+00:00"
+    assert (january["state"], february["state"], len(january["entries"])) == ("exact", "exact", 1)
+    both = figure(routes, tag, **{"from": "2026-01-01"})
+    assert both["consumption"] == january["consumption"] + february["consumption"]
 
 
 @pytest.mark.parametrize(
@@ -187,7 +229,9 @@ def test_a_reading_by_hand_that_agrees_with_its_day_changes_nothing(routes, read
 @pytest.mark.parametrize("date", ["2026-01", "2026-02"])
 def test_a_reading_by_hand_that_contradicts_the_history_is_named_and_not_used(routes, tag, reading, date):
     before = figure(routes, tag, date=date)
-    routes.add(kind="reading", tag=[tag], day="2026-02-01", reading=reading)
+    entry = {"kind": "reading", "tag": [tag], "day": "2026-02-01", "reading": reading}
+    assert f"does not fit the readings of {tag}" in rejection(routes, **entry)
+    routes.add(**entry, confirm=True)
     after = figure(routes, tag, date=date)
     assert (after["consumption"], after["state"]) == (before["consumption"], "estimate")
     assert after["reason"].startswith("an entry does not fit")
@@ -216,13 +260,13 @@ def test_a_reading_entered_for_the_day_of_a_move_is_the_one_at_the_move(routes, 
 
 @pytest.mark.parametrize("has_move", [True, False])
 def test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacement(routes, has_move):
-    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5, confirm=True)
     if has_move:
         routes.add(kind="tenant", tag=["d/frozen"], day="2026-01-15", tenant="Newcomer")
         assert split(routes, "d/frozen") == {"Former": 145, "Newcomer": 165}
     for first, last, amount in ((1, 14, 145), (15, 31, 165), (15, 15, 5), (1, 31, 310)):
         row = figure(routes, "d/frozen", **{"from": f"2026-01-{first:02}", "to": f"2026-01-{last:02}"})
-        assert (row["consumption"], row["reason"]) == (amount, "a reading was entered by hand")
+        assert (row["consumption"], row["reason"]) == (amount, Doubt.FROZEN.value * (last == 14))
     [row] = routes.table(tag="d/frozen", steps=True, date="2026-01-15")["meters"]
     assert [step["consumption"] for step in row["steps"] if step["consumption"]] == [5]
 
@@ -231,7 +275,7 @@ def test_what_a_frozen_meter_has_counted_belongs_to_the_days_before_its_replacem
     ("day", "is_frozen"), [(5, False), (6, False), (7, True), (8, True), (12, True), (13, True)]
 )
 def test_a_replacement_marks_each_day_since_the_value_froze(routes, day, is_frozen):
-    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5, confirm=True)
     alone = figure(routes, "d/frozen", date=f"2026-01-{day:02}")
     assert alone["reason"] == Doubt.FROZEN.value * is_frozen
     [month] = routes.table(tag="d/frozen", steps=True, **JANUARY)["meters"]
@@ -250,7 +294,10 @@ def test_a_reading_that_is_entered_without_its_decimals_bills_nothing_negative(r
     routes.add(kind="replaced", tag=["d/fine"], day="2026-01-15", old_reading=8070, reading=501)
     if has_move:
         routes.add(kind="tenant", tag=["d/fine"], day="2026-01-15", tenant="Newcomer")
-        assert split(routes, "d/fine") == {"Former": 0, "Newcomer": 0}
+        assert split(routes, "d/fine", **{"from": "2026-01-01", "to": "2026-01-25"}) == {
+            "Former": 0,
+            "Newcomer": 0,
+        }
     assert figure(routes, "d/fine", date="2026-01-15")["consumption"] == 0
 
 
@@ -261,7 +308,7 @@ def test_a_reading_by_hand_without_its_decimals_divides_an_outage_at_the_recorde
 
 
 def test_the_days_of_a_freeze_can_be_left_out(routes):
-    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5)
+    routes.add(kind="replaced", tag=["d/frozen"], day="2026-01-15", old_reading=8145, reading=5, confirm=True)
     routes.add(kind="tenant", tag=["d/frozen"], day="2026-01-15", tenant="Newcomer")
     routes.add(kind="leave-out", tag=["d/frozen"], day="2026-01-08", last_day="2026-01-15")
     assert split(routes, "d/frozen") == {"Former": 145, "Newcomer": 165}
@@ -270,7 +317,7 @@ def test_the_days_of_a_freeze_can_be_left_out(routes):
 
 @pytest.mark.parametrize(("tag", "old_reading"), [("d/idle", 1206), ("d/frozen", 8070), ("d/frozen", 8070.4)])
 def test_a_meter_that_stood_still_before_its_replacement_is_not_taken_for_frozen(routes, tag, old_reading):
-    routes.add(kind="replaced", tag=[tag], day="2026-01-15", old_reading=old_reading, reading=0)
+    routes.add(kind="replaced", tag=[tag], day="2026-01-15", old_reading=old_reading, reading=0, confirm=True)
     routes.add(kind="tenant", tag=[tag], day="2026-01-15", tenant="Newcomer")
     assert figure(routes, tag, **{"from": "2026-01-01", "to": "2026-01-14"})["state"] == "exact"
 
@@ -278,7 +325,16 @@ def test_a_meter_that_stood_still_before_its_replacement_is_not_taken_for_frozen
 def test_a_meter_can_be_read_by_hand_alone(routes):
     for day, reading in (("2026-01-01", 40), ("2026-02-01", 55.5)):
         routes.add(kind="reading", tag=["d/unread"], day=day, reading=reading)
-    assert figure(routes, "d/unread")["consumption"] == 15.5
+    january = figure(routes, "d/unread")
+    assert (january["consumption"], january["state"]) == (15.5, "exact")
+    assert figure(routes, "d/unread", date="2025-12")["state"] == "unknown"
+    for slip in (5.65, 565):
+        assert (
+            routes.change("POST", kind="reading", tag=["d/unread"], day="2026-02-03", reading=slip).code
+            == 409
+        )
+    routes.add(kind="reading", tag=["d/unread"], day="2026-02-03", reading=5.65, confirm=True)
+    assert figure(routes, "d/unread", date="2026-02")["consumption"] is None
 
 
 def test_days_with_a_wrong_word_order_count_nothing_or_what_was_read_by_hand(routes):
@@ -307,7 +363,7 @@ def test_a_new_meter_counts_from_its_first_reading_if_it_is_connected_later(edit
     if is_read_by_hand:
         routes.add(kind="reading", tag=["d/late"], day="2026-01-10", reading=30)
     late = figure(routes, "d/late")
-    assert (late["consumption"], late["reason"]) == (310, "a reading was entered by hand")
+    assert (late["consumption"], late["reason"]) == (310, "")
 
 
 @pytest.mark.parametrize("day", ["2026-01-12", "2026-01-13"])
@@ -366,56 +422,93 @@ def test_the_description_of_a_device_with_several_tenants_is_not_a_tenant(edited
 def test_a_vacancy_is_billed_alike_whenever_the_description_changes(edited, described):
     routes = edited((0, config()), (described, config("Newcomer")))
     routes.add(kind="tenant", tag=["d/*"], day="2026-01-10", tenant="Vacant")
-    if described != 20:
-        routes.add(kind="tenant", tag=["d/*"], day="2026-01-20", tenant="Newcomer")
+    routes.add(kind="tenant", flat="d", day="2026-01-20", tenant="Newcomer")
     assert split(routes) == {"Former, Mains": 900, "Vacant, Mains": 1000, "Newcomer, Mains": 1200}
+    assert [entry["flat"] for entry in listed(routes) if entry["kind"] == "tenant"] == ["d", "d"]
+
+
+def as_released(routes, moves):
+    """Store moves and the noted descriptions as 0.6.0 did."""
+    entries = [replace(entry, version=1) for entry in routes.book.stored().values()]
+    for day, tags, tenant in moves:
+        names = [*READINGS, "rest"] if tags == "*" else [tags]
+        entries += [
+            MeterEntry(meter=f"d/{n}", kind="tenant", day=f"2026-01-{day:02}", tenant=tenant) for n in names
+        ]
+    routes.book.change({entry_id(entry): entry for entry in entries})
 
 
 @pytest.mark.parametrize(
-    ("described", "entries", "rows"),
+    ("described", "moves", "rows"),
     [
-        pytest.param(
+        ((20, "D"), [(10, "*", "B")], [("B", 1000), ("D", 1200), ("Former", 900)]),
+        ((15, "C"), [(10, "*", "B"), (20, "*", "C")], [("B", 1000), ("C", 1200), ("Former", 900)]),
+        (
             (5, "Vacant"),
             [(10, "*", "B"), (20, "*", "Vacant")],
-            [("B", 1000, False), ("Former", 400, False), ("Vacant", 500, True), ("Vacant", 1200, False)],
-            id="named again after another tenant",
+            [("B", 1000), ("Former", 400), ("Vacant", 500), ("Vacant", 1200)],
         ),
-        pytest.param(
-            (20, "D"),
-            [(1, "*", "B"), (10, "main", "C")],
-            [("B", 900, False), ("C", 2200, True)],
-            id="registers with different tenants",
-        ),
-        pytest.param(
+        ((20, "D"), [(1, "*", "B"), (10, "main", "C")], [("B", 900), ("C", 2200)]),
+        (
             (20, "D"),
             [(1, "*", "B"), (5, "main", "C"), (10, "*", "C")],
-            [("B", 400, False), ("C", 1500, False), ("D", 1200, False)],
-            id="registers that agree again",
+            [("B", 400), ("C", 1500), ("D", 1200)],
         ),
-        pytest.param(
-            (15, "B"),
-            [(1, "*", "B"), (10, "*", "C")],
-            [("B", 900, False), ("C", 2200, True)],
-            id="catching up",
-        ),
+        ((15, "B"), [(1, "*", "B"), (10, "*", "C")], [("B", 900), ("C", 2200)]),
     ],
 )
-def test_an_unclear_description_marks_its_row_until_an_entry_settles_it(edited, described, entries, rows):
-    def listed_rows():
-        return routes.table(tag="d/main", tenants=True, **JANUARY)["meters"]
+def test_the_bills_of_the_last_release_keep_their_tenants(edited, described, moves, rows):
+    routes = edited((0, config()), (described[0], config(described[1])))
+    as_released(routes, moves)
+    table = routes.table(tag="d/main", tenants=True, **JANUARY)["meters"]
+    assert [(row["tenant"], row["current"]["consumption"]) for row in table] == rows
 
-    day, name = described
-    routes = edited((0, config()), (day, config(name)))
-    for first, tag, tenant in entries:
-        routes.add(kind="tenant", tag=[f"d/{tag}"], day=f"2026-01-{first:02}", tenant=tenant)
-    reason = f"the description changed on {day} January 2026"
-    assert rows == [
-        (row["tenant"], row["current"]["consumption"], reason in row["current"]["reason"])
-        for row in listed_rows()
-    ]
-    assert figure(routes, "d/main", date=f"2026-01-{day - 1:02}")["state"] == "exact"
-    routes.add(kind="tenant", tag=["d/main"], day=f"2026-01-{day:02}", tenant=name)
-    assert {row["current"]["state"] for row in listed_rows()} == {"exact"}
+
+def test_a_replacement_of_the_last_release_is_an_estimate_until_it_is_entered_again(routes):
+    routes.add(**USED)
+    as_released(routes, [])
+    assert figure(routes, "d/used")["reason"] == Doubt.ENTERED.value
+    routes.add(**USED)
+    assert figure(routes, "d/used")["state"] == "exact"
+
+
+def without(tag):
+    text = config()
+    del text["devices"]["d"]["tags"][tag]
+    return text
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_new_meter_belongs_to_the_tenant_of_its_flat(edited, is_released):
+    routes = edited((0, without("vacant")))
+    if is_released:
+        as_released(routes, [(10, tag, "Newcomer") for tag in {*READINGS, "rest"} - {"vacant"}])
+    else:
+        routes.add(kind="tenant", tag=["d/*"], day="2026-01-10", tenant="Newcomer")
+    assert split(edited((20, config())), "d/vacant", date="2026-02") == {"Newcomer": 0}
+
+
+def test_moves_follow_a_flat_that_gets_another_name_but_not_a_meter_that_leaves_it(edited):
+    edited((0, config())).add(kind="tenant", flat="d", day="2026-01-10", tenant="Newcomer")
+    for text in (changed(flat="Flat 1"), changed(flat="Flat 1, left"), config(), config(device="flat")):
+        name = next(iter(text["devices"]))
+        assert split(edited((20, text)), f"{name}/main") == {"Former, Mains": 900, "Newcomer, Mains": 2200}
+    text["devices"]["flat"]["tags"]["vacant"] |= {"meter": {"medium": "energy", "flat": "Shop"}}
+    routes = edited((21, text))
+    routes.add(kind="tenant", flat="Shop", day="2026-01-01", tenant="Bakery")
+    assert (split(routes, "flat/vacant"), len(split(routes, "flat/main"))) == ({"Bakery": 0}, 2)
+
+
+def test_a_sum_has_the_figures_of_its_inputs_before_it_was_created(edited):
+    text = config()
+    tags = text["devices"]["d"]["tags"]
+    tags["common"] = {"expr": "main - vacant - 2 * silent", **METER}
+    tags["limited"] = {"expr": "max(main - silent, 0)", **METER}
+    routes, days = edited((0, config()), (44, text)), {"from": "2026-01-01", "to": "2026-01-20"}
+    common = figure(routes, "d/common", **days)
+    assert (common["consumption"], common["state"]) == (1600, "exact")
+    assert figure(routes, "d/common")["state"] == "estimate"
+    assert figure(routes, "d/limited", **days)["state"] == "unknown"
 
 
 def test_a_changed_description_applies_from_its_day(edited):
@@ -532,7 +625,7 @@ def test_a_full_list_accepts_only_corrections(routes):
     routes.add(**USED)
     other = MeterEntry(meter="gone/energy", kind="same", day="2026-01-01")
     routes.book.change(dict.fromkeys(map(str, range(ENTRIES_MAX - 1)), other))
-    assert routes.change("POST", **USED | {"day": "2026-01-16"}).code == 409
+    assert "limit" in routes.change("POST", **USED | {"day": "2026-01-16"}, confirm=True).body.decode()
     routes.add(**USED, number="4711")
 
 

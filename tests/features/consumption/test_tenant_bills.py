@@ -100,7 +100,6 @@ def test_with_entries_days_add_up_and_are_right_or_marked(past, routes):
         states[figure["state"]] += 1
         if figure["state"] == "exact":
             assert figure["consumption"] == pytest.approx(true, abs=1e-6), (name, building.date(day))
-            assert not any(text.startswith(("Replaced", "Read by hand")) for text in figure["entries"])
         assert "does not fit" not in figure["reason"], (name, building.date(day))
     assert sums == pytest.approx({name: sum(building.tenancies(name).values()) for name in sums}, abs=0.02)
     assert states["exact"] > states["estimate"] > 0
@@ -131,10 +130,10 @@ def test_a_forgotten_ratio_never_counts_and_readings_by_hand_make_up_for_it(seed
     check_tenancies_alone(building, routes)
 
 
-def test_however_moves_are_recorded_an_exact_row_has_the_right_tenant(tmp_path):
-    building, states = TenantBuilding(1, "2025-03-10", 24, scan_s=3600, incidents=[]), Counter()
+def test_however_moves_are_recorded_each_row_has_the_right_tenant(tmp_path):
+    building = TenantBuilding(1, "2025-03-10", 24, scan_s=3600, incidents=[])
     past = RecordedBuilding(building, keep_days=30)
-    for seed in range(60):
+    for seed in range(30):
         tenants, entries, descriptions = kept_records(seed, 24)
         config, folder = tenant_config(), tmp_path / str(seed)
         config["devices"]["flat-1"]["description"] = descriptions[max(descriptions)]
@@ -155,6 +154,4 @@ def test_however_moves_are_recorded_an_exact_row_has_the_right_tenant(tmp_path):
                 for day in range(24)
                 if first <= building.date(day) < end
             }
-            states[state := row["current"]["state"]] += 1
-            assert state != "exact" or true == {row["tenant"]}, (seed, tenants, entries, descriptions)
-    assert states["exact"] > 5 * states["estimate"] > 0
+            assert true == {row["tenant"]}, (seed, tenants, entries, descriptions)

@@ -56,6 +56,8 @@ function describeBar({ target }) {
   if (caption) caption.textContent = target.closest?.(".usage-chart [aria-label]")?.getAttribute("aria-label") ?? "";
 }
 
+document.getElementById("print")?.addEventListener("click", () => print());
+
 if (decimal) {
   decimal.value = localStorage.getItem("decimal") ?? ((1.5).toLocaleString().includes(",") ? "comma" : "point");
   updateControls();
@@ -78,7 +80,6 @@ if (decimal) {
     target.dataset.typed = "true";
     if (key === "Enter") target.blur();
   });
-  document.addEventListener("click", ({ target }) => target.id === "print" && print());
   document.addEventListener("submit", (event) => {
     if (event.target.id !== "range") return;
     event.preventDefault();
@@ -89,9 +90,5 @@ if (decimal) {
     if (error) to.focus();
     else location.assign(`?${dataset.query}&${new URLSearchParams(new FormData(event.target))}`);
   });
-  if (location.hash === "#print") {
-    history.replaceState(null, "", location.search);
-    print();
-  }
   for (const name of ["pointerover", "focusin"]) document.addEventListener(name, describeBar);
 }

@@ -1,6 +1,7 @@
 """Checks the consumption of a calculated meter against that of its inputs.
 
-The readings of `main - shop` do not show a reset of `shop`: it is a plain rise.
+The readings of `main - shop` do not show a reset of `shop`: it is a plain rise. And a plain sum has the
+figures of its inputs, also for the time before it was created.
 """
 
 from __future__ import annotations
@@ -8,13 +9,23 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
 
 from gateway.core.changes.past_points import PastNames
-from gateway.core.consumption import Consumption, Doubt, MeterInputs, MeterPeriods, joined
+from gateway.core.consumption import (
+    Consumption,
+    Doubt,
+    MeterInputs,
+    MeterPeriods,
+    MeterReading,
+    joined,
+    ranked,
+)
+from gateway.core.point import Point, ValueType
 
 _START: Final = attrgetter("start_ns")
 _JUMPS: Final = frozenset({Doubt.REDEFINED, Doubt.JUMP, Doubt.TOO_FAST, Doubt.STUCK})
@@ -28,10 +39,19 @@ def inputs_since(names: PastNames, name: str, from_ns: int) -> list[tuple[float,
     return dated if any(inputs.counters for _, inputs in dated) else []
 
 
+def unread(name: str, boundaries_ns: Sequence[int]) -> MeterPeriods:
+    """Return the periods of a calculated meter that has never had a value."""
+    device, _, tag = name.partition("/")
+    periods = [Consumption(*ends) for ends in pairwise(boundaries_ns)]
+    return MeterPeriods(Point(device=device, tag=tag, type=ValueType.FLOAT), periods)
+
+
 def checked_against(
     meter: MeterPeriods,
     dated: Sequence[tuple[float, MeterInputs]],
     results: Mapping[str, Sequence[Consumption]],
+    *,
+    is_sum: bool,
 ) -> MeterPeriods:
     """Return a meter's periods, corrected or marked where one of its inputs has jumped.
 
@@ -45,12 +65,30 @@ def checked_against(
         return joined(results[name][start:end])
 
     def checked(period: Consumption) -> Consumption:
-        inputs = next(inputs for until_ns, inputs in dated if period.start_ns < until_ns)
+        until_ns, inputs = next(item for item in dated if period.start_ns < item[0])
         terms = [(during(period, name), weight) for name, weight in inputs.counters]
-        result = _checked(period, terms, [during(period, name) for name in inputs.factors])
+        summed = _summed(period, terms) if is_sum and until_ns == math.inf else None
+        result = summed or _checked(period, terms, [during(period, name) for name in inputs.factors])
         return replace(result, parts=tuple(map(checked, period.parts))) if period.parts else result
 
     return MeterPeriods(meter.point, [checked(period) for period in meter.periods])
+
+
+def _summed(own: Consumption, terms: Sequence[tuple[Consumption, float]]) -> Consumption | None:
+    """Return the sum of the inputs, if they have figures and the meter's own readings are not enough."""
+    doubts = {doubt for term, _ in terms for doubt in term.doubts}
+    is_needed = {*own.doubts} - own.inner_doubts or own.amount is None or any(t.entries for t, _ in terms)
+    ends = [(term.first, term.last, weight) for term, weight in terms if term.first and term.last]
+    if not is_needed or own.entries or Doubt.REDEFINED in own.doubts or not 0 < len(ends) == len(terms):
+        return None
+    if any(_is_low_register(term, weight, max(abs(w) for _, w in terms)) for term, weight in terms):
+        return None
+    if any(term.inner_doubts for term, _ in terms):
+        doubts = {Doubt.INPUT}
+    first = MeterReading(max(a.time_ns for a, _, _ in ends), math.fsum([a.value * w for a, _, w in ends]))
+    last = MeterReading(min(b.time_ns for _, b, _ in ends), math.fsum([b.value * w for _, b, w in ends]))
+    amount = math.fsum([(term.amount or 0) * weight for term, weight in terms])
+    return Consumption(own.start_ns, own.end_ns, amount, first, last, *ranked(doubts))
 
 
 def _checked(

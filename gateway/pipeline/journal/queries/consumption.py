@@ -18,12 +18,13 @@ from gateway.core.aggregates.counter_steps import is_marker
 from gateway.core.aggregates.meter import Meter
 from gateway.core.changes.past_points import is_superseded, series_of
 from gateway.core.clock import NS_PER_S
-from gateway.core.consumption import Consumption, Doubt, MeterPeriods
+from gateway.core.consumption import Billing, Consumption, Doubt, MeterPeriods
 from gateway.core.history import Bucket, HistoryQuery
 from gateway.core.meter_entries import DatedEntry
 from gateway.core.point import Point, ValueType
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.parts import IndexedSegments, SegmentPart, parts_before, parts_spanning
+from gateway.pipeline.journal.queries.boundaries import BoundaryRule
 from gateway.pipeline.journal.queries.entered_replay import EnteredReplay, cuts_ns, needed_ns
 from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.queries.meter_feed import MeterFeed
@@ -55,11 +56,14 @@ class ConsumptionPass:
         boundaries_ns: Sequence[int],
         now_ns: int,
         entries: Mapping[str, Sequence[DatedEntry]],
+        billing: Billing | None = None,
     ) -> None:
         """Each lane is given as a function that starts a scan, and its segments."""
         self._lanes: Final = lanes
         self._runs: Final = runs
         self._entries: Final = entries
+        self._billing: Final = billing
+        self._has_days: Final = boundaries_ns[1] - boundaries_ns[0] > HOUR_NS
         needed = [needed_ns(item, boundaries_ns[0], boundaries_ns[-1]) for item in entries.values()]
         from_ns = min([start_ns for start_ns, _ in needed], default=now_ns)
         to_ns = min(now_ns, max([end_ns for _, end_ns in needed], default=boundaries_ns[-1]))
@@ -144,8 +148,11 @@ class ConsumptionPass:
 
     def _new_replay(self, point: Point) -> MeterReplay:
         late = self._late.get((point.name, series_of(point)), ())
-        if (entries := self._entries.get(point.name)) and not is_superseded(point):
-            return EnteredReplay(point, self._boundaries_ns, self._runs, late, entries)
+        entries, rule = self._entries.get(point.name, ()), None
+        if self._billing is not None:
+            rule = BoundaryRule(self._billing.intervals_ns.get(point.name, 0), may_move=self._has_days)
+        if (entries or rule) and not is_superseded(point):
+            return EnteredReplay(point, self._boundaries_ns, self._runs, late, entries, rule)
         return MeterReplay(point, self._boundaries_ns, self._runs, late)
 
     def _look_back(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -44,19 +44,24 @@ def entered_marks(
     `recorded` has the trusted readings, oldest first, and `frozen` the replacements of frozen meters.
     """
     replacements = [entry for entry in entries if entry.kind == "replaced"]
-    by_hand = [
+    marks = [
         _compared(entry, recorded, changes, replacements, may_fall=may_fall)
         for entry in entries
         if entry.kind == "reading"
     ]
-    marks = [
-        *by_hand,
-        *_at_moves(
-            [*(item for item in entries if item.kind in TENANT_KINDS), *frozen], by_hand, replacements
-        ),
-        *(Mark(entry.end_ns, entry.reading, entry) for entry in replacements),
+    # If the history has no reading for a move, that of a replacement on its day is the nearest one.
+    needed_ns = {item.start_ns for item in entries if item.kind in TENANT_KINDS or item in frozen}
+    needed_ns -= {item.day_ns for item in entries if item.kind == "reading"}
+    marks += [
+        Mark(item.start_ns, item.old_reading, item) for item in replacements if item.start_ns in needed_ns
     ]
-    return sorted(dict.fromkeys(marks), key=lambda mark: (mark.time_ns, _rank(mark)))
+    marks += [Mark(item.end_ns - 1, item.reading, item) for item in replacements]
+    return sorted(marks, key=lambda mark: mark.time_ns)
+
+
+def last_digit(entry: DatedEntry) -> float:
+    """Return by how much a reading by hand may be off, in the unit of its tag: decimals may be omitted."""
+    return abs(entry.reading / entry.entry.reading) if entry.entry.reading else 1
 
 
 def with_decimals(entry: DatedEntry, recorded: Sequence[MeterReading]) -> DatedEntry:
@@ -76,9 +81,9 @@ def with_decimals(entry: DatedEntry, recorded: Sequence[MeterReading]) -> DatedE
 
 def _unrounded(value: float, noted: float | None, before: Sequence[float], after: Sequence[float]) -> float:
     """`value` is `noted` in the unit of the tag. Move it by less than its last digit."""
-    last_digit = (abs(value / noted) / in_counts(1, noted)) if noted else 0
+    digit = (abs(value / noted) / in_counts(1, noted)) if noted else 0
     contradicting = [*(low for low in before if low > value), *(high for high in after if high < value)]
-    return next((recorded for recorded in contradicting if abs(recorded - value) < last_digit), value)
+    return next((recorded for recorded in contradicting if abs(recorded - value) < digit), value)
 
 
 def frozen_reading(entry: DatedEntry, recorded: Sequence[MeterReading]) -> MeterReading | None:
@@ -108,27 +113,6 @@ def is_of_old_meter(time_ns: int, value: float, replacement: DatedEntry) -> bool
 def is_near(value: float, reading: float) -> bool:
     """Return whether a value looks as if it had the scaling of a reading."""
     return abs(value - reading) < abs(reading) / 2
-
-
-def _rank(mark: Mark) -> int:
-    """Sort a reading that was taken at its exact time first. Only the first mark of a time is used."""
-    return int(mark.entry is not None and (mark.entry.kind != "reading" or mark.entry.end_ns != mark.time_ns))
-
-
-def _at_moves(
-    moves: Sequence[DatedEntry], by_hand: Sequence[Mark], replacements: Sequence[DatedEntry]
-) -> Iterator[Mark]:
-    """Yield the first entered reading of each day with a move, as the one at the start of that day."""
-    for move in moves:
-        replaced = [entry for entry in replacements if entry.entry.day == move.entry.day]
-        marks = [
-            mark._replace(time_ns=move.start_ns)
-            for mark in by_hand
-            if mark.entry is not None
-            and mark.entry.entry.day == move.entry.day
-            and all(is_of_old_meter(*mark[:2], entry) for entry in replaced)
-        ]
-        yield from [*marks, *(Mark(move.start_ns, entry.old_reading, entry) for entry in replaced)][:1]
 
 
 def _compared(
@@ -162,6 +146,7 @@ def _compared(
         return mark._replace(scale_ns=rescaled_ns[0] - 1 if is_old else rescaled_ns[-1])
     if between or may_fall or (low and high and high.value < low.value):
         return mark
-    last_digit = abs(value / entry.entry.reading) if entry.entry.reading else 1  # decimals may be omitted
-    is_too_low = low is not None and value < low.value - last_digit
-    return mark._replace(is_misfit=is_too_low or (high is not None and value > high.value + last_digit))
+    is_too_low = low is not None and value < low.value - last_digit(entry)
+    return mark._replace(
+        is_misfit=is_too_low or (high is not None and value > high.value + last_digit(entry))
+    )

@@ -1,10 +1,10 @@
-"""The replay of a meter that has entries. It cuts the periods into the pieces that `entered_steps` needs."""
+"""The replay for bills and entries. It cuts the periods into pieces for `entered_steps` and `boundaries`."""
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
+from itertools import pairwise, starmap
 from typing import Any, Final
 
 import msgspec
@@ -15,6 +15,7 @@ from gateway.core.consumption import Consumption, MeterReading, joined
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
 from gateway.core.samples import Sample
+from gateway.pipeline.journal.queries.boundaries import LOOK_AHEAD_NS, Boundaries, BoundaryRule
 from gateway.pipeline.journal.queries.entered_readings import LEEWAY_NS, InputChange, is_of_old_meter
 from gateway.pipeline.journal.queries.entered_steps import corrected
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
@@ -38,6 +39,9 @@ def needed_ns(entries: Sequence[DatedEntry], start_ns: int, end_ns: int) -> tupl
         if entry.kind == "leave-out"
         and any(other.start_ns <= entry.end_ns and entry.start_ns <= other.end_ns for other in others)
     ]
+    by_hand_ns = [entry.start_ns for entry in entries if entry.kind == "reading"]
+    if 0 < (ahead_ns := next((at_ns for at_ns in by_hand_ns if at_ns >= end_ns), 0) - end_ns) < LOOK_AHEAD_NS:
+        end_ns += ahead_ns  # it may be the nearest reading
     for since_ns, until_ns in sorted(reaches, reverse=True):
         if since_ns < start_ns <= until_ns:
             start_ns = since_ns
@@ -62,7 +66,10 @@ class EnteredReplay(MeterReplay):
         runs: Mapping[int, Run],
         late: Sequence[Sample],
         entries: Sequence[DatedEntry],
+        rule: BoundaryRule | None,
     ) -> None:
+        self._rule: Final = rule
+        self.interval_ns = rule.interval_ns if rule else 0
         self._requested_ns: Final = boundaries_ns
         # It grows while the base class uses it, but only after the period of the last reading.
         self._cuts_ns: Final = sorted({*boundaries_ns, *cuts_ns(entries, boundaries_ns)})
@@ -95,6 +102,9 @@ class EnteredReplay(MeterReplay):
 
     def add(self, sample: Sample, omitted: Sequence[Any] | None = None) -> None:
         """Add the next sample, and end a piece after it if it is the first one since an entry."""
+        if not self._entries:
+            super().add(sample, omitted)
+            return
         self._note_readings_around()
         while self._open and self.last is not None and self._open[-1].end_ns <= self.last.time_ns:
             self._open.pop()
@@ -102,9 +112,8 @@ class EnteredReplay(MeterReplay):
         if not ended:
             super().add(sample, omitted)
             return
-        cut_ns, index = sample.time_ns + 1, bisect_left(self._cuts_ns, sample.time_ns + 1)
-        if 0 < index < len(self._cuts_ns) and self._cuts_ns[index] != cut_ns:
-            self._cuts_ns.insert(index, cut_ns)
+        if self._cuts_ns[0] <= sample.time_ns < self._cuts_ns[-1]:
+            self._cut_after(sample)
         is_explained = any(entry.kind != "reading" for entry in ended)
         is_spanning = self.last is not None and self._follows_outage(self.last, sample)
         if is_explained and self.amounts is not None:  # no later reading undoes what an entry overrules
@@ -122,24 +131,39 @@ class EnteredReplay(MeterReplay):
         first = next((piece.first for piece in pieces if piece.first is not None), None)
         before = first if first is not None and first.time_ns <= self._cuts_ns[0] else self._before
         around = before, self._after, *self._last_old.values(), *self._later
-        pieces = list(corrected(pieces, self._entries, around, self._changes, may_fall=may_fall(self.point)))
+        if self._entries:
+            pieces = corrected(pieces, self._entries, around, self._changes, may_fall=may_fall(self.point))
         index = {at_ns: number for number, at_ns in enumerate(self._cuts_ns)}
+        between = (
+            Boundaries(pieces, self._entries, self._rule).period
+            if self._rule
+            else lambda start_ns, end_ns: joined(pieces[index[start_ns] : index[end_ns]])
+        )
         periods = []
         for start_ns, end_ns in pairwise(self._requested_ns):
-            period = joined(pieces[index[start_ns] : index[end_ns]])
+            period = between(start_ns, end_ns)
             if moves_ns := sorted(at_ns for at_ns in self._moves_ns if start_ns < at_ns < end_ns):
-                ends = pairwise(index[at_ns] for at_ns in (start_ns, *moves_ns, end_ns))
-                period = msgspec.structs.replace(period, parts=tuple(joined(pieces[a:b]) for a, b in ends))
+                parts = starmap(between, pairwise((start_ns, *moves_ns, end_ns)))
+                period = msgspec.structs.replace(period, parts=tuple(parts))
             periods.append(period)
         return periods
 
     def _add_reading(self, sample: Sample, omitted: Sequence[Any] | None) -> None:
+        if self._rule and self._rule.may_move and self.last and sample.time_ns >= self.end_ns:
+            at_ns = self._requested_ns[max(0, bisect_right(self._requested_ns, sample.time_ns) - 1)]
+            if 0 <= sample.time_ns - at_ns < at_ns - self._step_start_ns(self.last, sample, omitted):
+                self._cut_after(sample)  # it is the nearest reading to that boundary
         is_first_change = self._ends_stillness(sample)
         if is_first_change and self.last is not None:
             self._note_stillness(self._step_start_ns(self.last, sample, omitted))
         super()._add_reading(sample, omitted)
         if is_first_change and self.meter is not None:
             self._later.append(MeterReading(sample.time_ns, self.meter.last))
+
+    def _cut_after(self, sample: Sample) -> None:
+        index = bisect_left(self._cuts_ns, cut_ns := sample.time_ns + 1)
+        if self._cuts_ns[index : index + 1] != [cut_ns]:
+            self._cuts_ns.insert(index, cut_ns)
 
     def _ends_stillness(self, sample: Sample) -> bool:
         if not self._awaited_ns or sample.time_ns < self._cuts_ns[-1]:

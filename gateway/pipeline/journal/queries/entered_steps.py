@@ -9,7 +9,7 @@ follows it. So a step that spans an entry has a piece of its own, whose amount c
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -29,6 +29,7 @@ from gateway.pipeline.journal.queries.entered_readings import (
 
 _LONG_AGO_NS: Final = -(1 << 63)
 _ROUNDING: Final = 1e-3  # a reading that was noted without its decimals may be this part too low
+_SWAPPED: Final = 4  # two readings are swapped if each is this much nearer to the other meter's
 
 
 class _Piece:
@@ -47,13 +48,37 @@ def corrected(
     changes: Sequence[InputChange],
     *,
     may_fall: bool,
-) -> Iterator[Consumption]:
-    """Yield the pieces with the entries applied.
+) -> list[Consumption]:
+    """Return the pieces with the entries applied. An entry that does not fit is only named.
 
     `around` has the reading just before them, and then later ones, such as the last of a replaced meter.
     """
-    walk = _Walk(pieces, entries, around, changes, may_fall=may_fall)
-    return map(walk.through, pieces)
+    misfits: list[DatedEntry] = []
+    while True:
+        walk = _Walk(
+            pieces, [item for item in entries if item not in misfits], around, changes, may_fall=may_fall
+        )
+        results = [walk.through(piece) for piece in pieces]
+        if not walk.misfits:
+            break
+        misfits += walk.misfits
+    return [
+        _noted(piece, {item: Doubt.MISFIT for item in misfits if _touches(item, piece)}) for piece in results
+    ]
+
+
+def _touches(entry: DatedEntry, piece: Consumption) -> bool:
+    if entry.kind == "reading":
+        return piece.start_ns <= entry.start_ns <= piece.end_ns
+    return piece.start_ns < entry.end_ns and entry.start_ns < piece.end_ns
+
+
+def _noted(piece: Consumption, notes: dict[DatedEntry, Doubt]) -> Consumption:
+    if not notes:
+        return piece
+    doubt, others = ranked({*piece.doubts, *notes.values()})
+    entries = tuple(dict.fromkeys([*piece.entries, *notes]))
+    return replace(piece, doubt=doubt, further_doubts=others, entries=entries)
 
 
 class _Walk:
@@ -74,6 +99,7 @@ class _Walk:
         before, start_ns = around[0], pieces[0].start_ns
         readings = {*around, *(end for piece in pieces for end in (piece.first, piece.last))}
         recorded = sorted(item for item in readings if item and not self._leaving_out(item.time_ns))
+        self._given: Final = {entry.id: entry for entry in entries}
         entries = entries if may_fall else [with_decimals(entry, recorded) for entry in entries]
         self._ranges: Final = [entry for entry in entries if entry.start_ns < entry.end_ns]
         self._frozen: Final = {
@@ -81,7 +107,7 @@ class _Walk:
         }
         marks = entered_marks(entries, recorded, changes, self._frozen, may_fall=may_fall)
         self._entered: Final = [mark for mark in marks if not mark.is_misfit]
-        self._misfits: Final = [mark for mark in marks if mark.is_misfit]
+        self.misfits: Final = [self._given[mark.entry.id] for mark in marks if mark.entry and mark.is_misfit]
         left_out_ns = {item.start_ns for item in self._left_out}
         self._openings: Final = {  # left-out days count from a reading by hand, even if the history has one
             mark.time_ns: mark
@@ -102,16 +128,7 @@ class _Walk:
             for item, since in self._frozen.items()
             if last and since.time_ns <= last.time_ns and piece.start_ns < item.start_ns
         }
-        notes |= {
-            mark.entry: Doubt.MISFIT
-            for mark in self._misfits
-            if mark.entry and piece.start_ns <= mark.time_ns <= piece.end_ns
-        }
-        if not notes:
-            return piece
-        doubt, others = ranked({*piece.doubts, *notes.values()})
-        entries = tuple(dict.fromkeys([*piece.entries, *notes]))
-        return replace(piece, doubt=doubt, further_doubts=others, entries=entries)
+        return _noted(piece, notes)
 
     def _applied(self, piece: Consumption) -> Consumption:
         ranges = [
@@ -140,9 +157,7 @@ class _Walk:
                 result.doubts.update(piece.inner_doubts)
             else:
                 self._add_step(previous, mark, piece, result, {item.kind for item in ranges})
-        if used := [mark.entry for mark in marks if mark.entry is not None]:
-            result.entries.extend(used)
-            result.doubts.add(Doubt.ENTERED)
+        result.entries.extend(mark.entry for mark in marks if mark.entry is not None)
         start, end = (MeterReading(*mark[:2]) for mark in (marks[0], marks[-1]))
         result.doubts.update(
             edge_doubts([piece], start, end),
@@ -194,15 +209,19 @@ class _Walk:
         )
         result.amounts.append(amount)
         result.entries.extend([item for item, _ in crossed] or same)
-        if crossed:
-            result.doubts.add(Doubt.ENTERED)
         parts, tolerance = [amount], _ROUNDING * max(abs(start.value), abs(end.value))
+        is_misfit = False
         if len(crossed) == 1 and crossed[0][1] > 0:
             old, new = crossed[0][0].old_reading, crossed[0][0].reading
             parts = [old - start.value, end.value - new]
-            if piece.doubt is None and abs(new - old) > abs(piece.amount or 0) + tolerance:
-                result.doubts.add(Doubt.MISFIT)  # the readings of that day show no such step
-        if not self._may_fall and min(parts) < -tolerance:
+            # The readings of that day may show no such step, or the opposite one.
+            is_misfit = piece.doubt is None and abs(new - old) > abs(piece.amount or 0) + tolerance
+            is_misfit |= _SWAPPED * (abs(start.value - new) + abs(end.value - old)) < abs(new - old)
+            if crossed[0][0].entry.version == 1:
+                result.doubts.add(Doubt.ENTERED)
+        if is_misfit or (not self._may_fall and min(parts) < -tolerance):
+            causes = [item for item, _ in crossed] or [*filter(None, [end.entry, start.entry]), *same]
+            self.misfits.extend(self._given[item.id] for item in causes[:1])
             result.doubts.add(Doubt.MISFIT)
 
     def _is_rescaled(self, start: Mark, end: Mark, since_ns: int, until_ns: int) -> bool:

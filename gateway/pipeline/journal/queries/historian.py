@@ -44,7 +44,7 @@ from gateway.pipeline.journal.parts import (
     recorded_since,
 )
 from gateway.pipeline.journal.queries.aggregation import Item, LaneAggregation, read_parts
-from gateway.pipeline.journal.queries.calculated_meters import checked_against, inputs_since
+from gateway.pipeline.journal.queries.calculated_meters import checked_against, inputs_since, unread
 from gateway.pipeline.journal.queries.consumption import ConsumptionPass, by_tag, with_consumption
 from gateway.pipeline.journal.queries.expired_values import (
     expired_until_ns,
@@ -176,6 +176,8 @@ class Historian:
         series = yield from self._replayed(query, now, names, boundaries_ns)
         if self._names is None:
             return series
+        sums = {*names} & {*query.billing.sums} if query.billing else set()
+        series += [unread(name, boundaries_ns) for name in sums - {meter.point.name for meter in series}]
         inputs = [inputs_since(self._names, meter.point.name, boundaries_ns[0]) for meter in series]
         needed = {
             name for dated in inputs for _, item in dated for name in (*dict(item.counters), *item.factors)
@@ -186,11 +188,13 @@ class Historian:
         calculated = [meter for meter, dated in zip(series, inputs, strict=True) if dated]
         parts = [part for meter in calculated for period in meter.periods for part in period.parts]
         boundaries_ns = sorted({*boundaries_ns, *(part.start_ns for part in parts)})
-        of_inputs = msgspec.structs.replace(consumption_query(needed, boundaries_ns), entries=query.entries)
+        of_inputs = msgspec.structs.replace(
+            consumption_query(needed, boundaries_ns), entries=query.entries, billing=query.billing
+        )
         results = by_tag((yield from self._replayed(of_inputs, now, needed, boundaries_ns)), of_inputs)
         self._query_caches.discard(of_inputs.wanted)
         return [
-            checked_against(meter, dated, results) if dated else meter
+            checked_against(meter, dated, results, is_sum=meter.point.name in sums) if dated else meter
             for meter, dated in zip(series, inputs, strict=True)
         ]
 
@@ -202,7 +206,8 @@ class Historian:
         runs = _runs_until(now, segments_by_lane)
         selected = set(names)
         entries = {name: of_tag for name, of_tag in query.entries.items() if of_tag and name in selected}
-        return (yield from ConsumptionPass(lanes, runs, boundaries_ns, now.wall_ns, entries).run(selected))
+        work = ConsumptionPass(lanes, runs, boundaries_ns, now.wall_ns, entries, query.billing)
+        return (yield from work.run(selected))
 
     # Aggregates
 

@@ -63,6 +63,8 @@ class MeterReplay:
     The reading at a boundary is known if a good value held then, or if it was the same before and after.
     """
 
+    interval_ns = 0  # between two readings of a slow meter, whose value may be that much out of date
+
     def __init__(
         self, point: Point, boundaries_ns: Sequence[int], runs: Mapping[int, Run], late: Sequence[Sample] = ()
     ) -> None:
@@ -105,7 +107,9 @@ class MeterReplay:
         if self.amounts is None or self.last is None:
             return False
         count = len(self._boundaries_ns) - 1
-        is_in_gap = self._index < count and self._held_until_ns(self.last) < self._boundaries_ns[-1]
+        is_in_gap = self._index < count and (
+            self.interval_ns > 0 or self._held_until_ns(self.last) < self._boundaries_ns[-1]
+        )
         return is_in_gap or self.amounts.has_open_jump(count)
 
     def start_range(self) -> None:
@@ -137,7 +141,9 @@ class MeterReplay:
                 self._add_late(last, sample)
         elif not is_reading:
             if last is not None:
-                self.interrupt(last.time_ns if sample.missing else held_until_ns(last, sample))
+                # Monotonic times can be compared only within one run.
+                until_ns = held_until_ns(last, sample) if last.key[0] == sample.key[0] else sample.time_ns
+                self.interrupt(last.time_ns if sample.missing else until_ns)
                 self._has_missed |= sample.quality & (PARTIAL | SUBSTITUTED) == PARTIAL
         elif _is_ahead(sample):
             self._add_reading(msgspec.structs.replace(sample, time_ns=sample.received_ns), omitted)
@@ -188,7 +194,12 @@ class MeterReplay:
         return self._gap_ns is not None or last.key[0] != sample.key[0]
 
     def _held_until_ns(self, last: Sample) -> int:
-        return value_end_ns(last, self._runs) if self._gap_ns is None else self._gap_ns
+        return self._last_read_ns(
+            last, value_end_ns(last, self._runs) if self._gap_ns is None else self._gap_ns
+        )
+
+    def _last_read_ns(self, last: Sample, good_until_ns: int) -> int:
+        return max(last.time_ns, good_until_ns - self.interval_ns) if self.interval_ns else good_until_ns
 
     def _add_late(self, last: Sample, sample: Sample) -> None:
         """Handle a reading that is older than the last one."""
@@ -234,13 +245,11 @@ class MeterReplay:
 
     def _step_start_ns(self, last: Sample, sample: Sample, omitted: Sequence[Any] | None) -> int:
         """Return until when the last reading is known to have held."""
-        if self._gap_ns is not None:
-            return self._gap_ns
-        if sample.missing or omitted is not None:
+        if self._gap_ns is None and (sample.missing or omitted is not None):
             return last.time_ns
-        if last.key[0] != sample.key[0]:
-            return value_end_ns(last, self._runs)
-        return removal_ns(last, read_ns(sample)) or held_until_ns(last, sample)
+        if self._follows_outage(last, sample):
+            return self._held_until_ns(last)
+        return self._last_read_ns(last, removal_ns(last, read_ns(sample)) or held_until_ns(last, sample))
 
     def _change_input(self, last: Sample, sample: Sample, value: Any) -> None:
         assert self.amounts is not None

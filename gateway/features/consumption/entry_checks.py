@@ -1,0 +1,141 @@
+"""Compares new readings and replacements with the readings that a meter already has.
+
+An entry fits if it lies between two consecutive readings around its day. Where no later reading limits it,
+the meter must also have been able to count that much.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from gateway.core.aggregates.meter import may_fall
+from gateway.core.consumption import Consumption, MeterReading
+from gateway.core.meter_entries import DatedEntry
+from gateway.features.consumption.building import Building, BuildingSource
+from gateway.features.consumption.meters import Meter
+from gateway.features.consumption.periods import DAY_NS, day_bounds, local_time
+from gateway.features.consumption.texts import period_title, reading_text
+from gateway.pipeline.journal.queries.entered_readings import last_digit
+
+_AROUND_NS: Final = 62 * DAY_NS  # the readings that are compared, before and after an entry
+_PEAK_FACTOR: Final = 3  # a meter may count this much faster than on its busiest day
+
+
+class KnownReadings:
+    """The recorded and entered readings of one meter, in the unit of its tag."""
+
+    def __init__(
+        self, meter: Meter, periods: Sequence[Consumption] | str, entries: Sequence[DatedEntry]
+    ) -> None:
+        self._meter: Final = meter
+        self._periods: Final = () if isinstance(periods, str) else periods
+        self._by_hand: Final = sorted(
+            MeterReading(e.start_ns, e.reading) for e in entries if e.kind == "reading"
+        )
+        left_out = [item for item in entries if item.kind == "leave-out"]
+        known = {end for item in self._periods for end in (item.first, item.last) if end}
+        known = {
+            end for end in known if not any(item.start_ns <= end.time_ns < item.end_ns for item in left_out)
+        }
+        known.update(self._by_hand)
+        for item in entries:
+            if item.kind == "replaced":  # its readings are from some time of its day
+                known.discard(MeterReading(item.start_ns, item.old_reading))
+                known |= {
+                    MeterReading(item.start_ns + 1, item.old_reading),
+                    MeterReading(item.end_ns - 1, item.reading),
+                }
+        self._readings: Final = sorted(known)
+
+    def around(self, day_ns: int, without: MeterReading | None = None) -> list[MeterReading]:
+        """Return the readings of a day, the one before them and the one after."""
+        start, end = (bisect_left(self._readings, (at_ns,)) for at_ns in (day_ns, day_ns + DAY_NS))
+        others = [item for item in self._readings[max(0, start - 1) : end + 1] if item != without]
+        return others[1:] if len(others) > 1 and others[1].time_ns == day_ns else others
+
+    def fits(self, entry: DatedEntry, day_ns: int) -> bool:
+        """Return whether an entry would fit on a day."""
+        is_reading, end_ns = entry.kind == "reading", day_ns + DAY_NS
+        own = MeterReading(entry.start_ns, entry.reading) if is_reading else None
+        old, digit = entry.reading if is_reading else entry.old_reading, last_digit(entry)
+        for before, after in pairwise([None, *self.around(day_ns, own), None]):
+            if (before and before.time_ns >= end_ns) or (after and after.time_ns <= day_ns):
+                continue
+            rises = [old - before.value if before else 0, after.value - entry.reading if after else 0]
+            if min(rises) <= -digit and not may_fall(self._meter.point):
+                continue
+            if (is_reading and before and after) or (pace := self._pace(own)) is None:
+                return True
+            length_ns = (after.time_ns if after else end_ns) - (before.time_ns if before else day_ns)
+            # The season changes the pace, but a slip in the digits changes a reading by far more.
+            slack = (
+                digit
+                + is_reading
+                * min(abs(old), *(abs(item.value) for item in (before, after) if item), abs(old))
+                / 2
+            )
+            if (
+                sum(abs(rise) for rise in rises if not -digit < rise < 0)
+                <= _PEAK_FACTOR * pace * max(length_ns, DAY_NS) + slack
+            ):
+                return True
+        return False
+
+    def problem(self, entry: DatedEntry, building: Building) -> str | None:
+        """Return why an entry does not fit, with the readings and the day that would."""
+        if self.fits(entry, entry.day_ns):
+            return None
+        meter, convert = self._meter, self._meter.converter()
+        near = self.around(entry.day_ns, MeterReading(entry.start_ns, entry.reading))
+        shown = " and ".join(
+            f"{reading_text(convert(value), meter.kind.unit)} {meter.kind.unit} on "
+            + local_time(time_ns, building.zone)[:16].replace("T", " at ")
+            for time_ns, value in dict.fromkeys(near[:1] + near[-1:])
+        )
+        text = f"the entry does not fit the readings of {meter.point.name}: {shown}"
+        days_ns = [item.start_ns for item in self._periods if item.end_ns - item.start_ns > DAY_NS // 2]
+        days_ns.sort(key=lambda at_ns: abs(at_ns - entry.day_ns))
+        fitting = (at_ns for at_ns in days_ns if self._is_enclosed(at_ns) and self.fits(entry, at_ns))
+        if (day_ns := next(fitting, None)) is not None:
+            text += f". It would fit on {period_title(local_time(day_ns, building.zone)[:10])}"
+        return text + (f". Readings include the CT ratio of {meter.ratio:g}" if meter.ratio != 1 else "")
+
+    def _is_enclosed(self, day_ns: int) -> bool:
+        return self._readings[0].time_ns <= day_ns < self._readings[-1].time_ns
+
+    def _pace(self, without: MeterReading | None) -> float | None:
+        """Return the most that the meter has counted in a nanosecond, over a day or more."""
+        steps = [(p.first, p.last, p.amount) for p in self._periods if not p.inner_doubts]
+        by_hand = [item for item in self._by_hand if item != without]
+        steps += [(first, last, last.value - first.value) for first, last in pairwise(by_hand)]
+        paces = (
+            abs(amount) / max(last.time_ns - first.time_ns, DAY_NS)
+            for first, last, amount in steps
+            if first and last and amount is not None and first.time_ns < last.time_ns
+        )
+        return max(paces, default=None)
+
+
+async def misfits(
+    source: BuildingSource, building: Building, new: Sequence[tuple[Meter, DatedEntry]]
+) -> list[tuple[int, str]]:
+    """Return the position of each new entry that does not fit, and the reason."""
+    times_ns, ids = [entry.day_ns for _, entry in new], {entry.id for _, entry in new}
+    bounds_ns = day_bounds(
+        min(times_ns) - _AROUND_NS, min(max(times_ns) + _AROUND_NS, building.now_ns), building.zone
+    )
+    replaced_ns = [entry.day_ns for _, entry in new if entry.kind == "replaced"]
+    hours_ns = [at_ns + DAY_NS // 24 * hour for at_ns in replaced_ns for hour in range(23)]
+    meters = {meter.point.name: meter for meter, _ in new}
+    periods = await source.read(building, [*meters.values()], sorted({*bounds_ns, *hours_ns}), without=ids)
+    entries = {
+        name: [item for item in building.entries.get(name, ()) if item.id not in ids] for name in meters
+    }
+    for meter, entry in new:
+        entries[meter.point.name] += [entry] * (entry.kind == "reading")
+    known = {name: KnownReadings(meter, periods[name], entries[name]) for name, meter in meters.items()}
+    problems = (known[meter.point.name].problem(entry, building) for meter, entry in new)
+    return [(position, problem) for position, problem in enumerate(problems) if problem]
