@@ -28,11 +28,12 @@ from gateway.config.model import Model, defaults
 from gateway.config.parsing.bounded_read import read_bounded
 from gateway.config.parsing.tree import FilePosition
 from gateway.config.plugins.packages import lazy_part
+from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.secret_marks import NotSecret, Secret, SecretEntries, SecretInUrl
 from gateway.config.section_models.links import Demote, Device, Link
 from gateway.config.section_models.servers import Exposed, Exposure, ServerLink
 from gateway.config.site import DeviceSpec, ExposedPoint, LinkSpec, ScanClass, Site
-from gateway.config.tag import Tag
+from gateway.config.tag import Tag, TagValue
 from gateway.config.tag_parts import Write
 from gateway.config.tags.device_tags import per_template
 from gateway.config.tags.tag_spec import TagSpec
@@ -45,6 +46,7 @@ from gateway.config.values import (
     fault,
     host_port,
     is_name,
+    parsed_by,
 )
 from gateway.core import quality
 from gateway.core.batch import Batch, BatchCause, BatchKind, Recurrence
@@ -157,8 +159,10 @@ from gateway.core.driver import (
     ValueHoldingDriver,
 )
 from gateway.core.encoding import ber
+from gateway.core.encoding.csv_reader import Row, read_table
 from gateway.core.encoding.float32 import as_singles, shortest_singles
 from gateway.core.encoding.text_codec import decode_text, encode_text
+from gateway.core.encoding.text_files import decode_file
 from gateway.core.errors import (
     AccessRejectedError,
     ConfigError,
@@ -232,11 +236,14 @@ from gateway.kit.probe.links import confirm_request, link_of_config, link_of_opt
 from gateway.kit.ranges import format_ranges, ranges_of
 from gateway.kit.reading import OnReading, Reading
 from gateway.kit.simulate.command import station_command
+from gateway.kit.simulate.raw_values import raw_generator
 from gateway.kit.simulate.simulated_server import SimulatedValues
 from gateway.kit.simulate.simulated_values import ValueLimits, ValueShape, generator_for
 from gateway.kit.simulate.site import SimulatedSite, Witness
 from gateway.kit.timetable import Timetable
 from gateway.kit.unmapped_points import UnmappedPoints
+from gateway.kit.variable_controller import VariableController
+from gateway.kit.variable_plan import VariablePlan, VariableTarget
 from gateway.kit.watches import Watches
 from gateway.kit.writes.command_slots import CommandSlots
 from gateway.kit.writes.commands import CommandExecutor, DeviceCommands, command_limits
@@ -245,6 +252,7 @@ from gateway.kit.writes.write_outcome import OnSending, WriteError, write_outcom
 from gateway.pipeline.flow.outboxes.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry
 from gateway.pipeline.flow.reporting.deadbands import deadband_of
+from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 from gateway.terminal.json_output import emit, json_option
 from gateway.terminal.options import DURATION
 from gateway.terminal.text import echo
@@ -278,29 +286,31 @@ __all__ = [
     "NamedReader", "NativeType", "Node", "NotSecret", "OnDemandDriver", "OnReading", "OnSending", "Operation",
     "OrderedDestination", "OrderedFirmwareDriver", "Outcome", "OutgoingDocument", "Output", "ParseErrorLog",
     "ParsingDestination", "PastValues", "Point", "PointDescription", "PointKind", "PointServer",
-    "PointTraits", "PolledController", "PolledLink", "Polling", "Port", "Problem", "Pump", "Quality",
-    "QueueLevel", "QueueLimit", "RandomAccessArchive", "Read", "ReadBack", "Reading", "ReadsDevices",
-    "ReadsHistory", "Receipt", "Reconnect", "Recurrence", "RejectingSource", "RejectionCause",
+    "PointTraits", "PolledController", "PolledLink", "Polling", "Port", "Problem", "PulsedWrite", "Pump",
+    "Quality", "QueueLevel", "QueueLimit", "RandomAccessArchive", "Read", "ReadBack", "Reading",
+    "ReadsDevices", "ReadsHistory", "Receipt", "Reconnect", "Recurrence", "RejectingSource", "RejectionCause",
     "RejectionStoringDestination", "Remark", "RemoteProtocolError", "ReportedPoints", "ReportingLink",
-    "RestoredWhen", "ResumePositions", "ResumingDriver", "RoundingTarget", "Rs485Mode", "Scale", "ScaleTable",
-    "ScanClass", "ScanCost", "ScanRepeater", "ScanningLink", "ScheduledLink", "Secret", "SecretEntries",
-    "SecretInUrl", "SelectTarget", "SerialLine", "SerialOpener", "SerialSettings", "ServerEventLog",
-    "ServerLink", "ServerModels", "Session", "SharedLineLink", "SharedLinkState", "SimulatedSite",
-    "SimulatedValues", "Sink", "Site", "Size", "SizedChunks", "Snapshot", "SourceFilteringLink",
-    "SourceModel", "Step", "StepDetails", "StorageError", "StoredCertificate", "SystemClock", "Tag",
-    "TagDiscoveryDriver", "TagReader", "TagSpec", "TakingOverDriver", "TcpOpener", "Tester", "Timetable",
-    "TlsFiles", "TrustStore", "UdpOpener", "UnmappedPoints", "UplinkIntakes", "UsesGate", "UsesWrittenValues",
-    "Validate", "ValidatingTarget", "Value", "ValueForm", "ValueHoldingDriver", "ValueLimits", "ValueShape",
-    "ValueType", "Verdict", "WaitsForEarlierVersion", "Watches", "WebClient", "WebClientKeys",
+    "RestoredWhen", "ResumePositions", "ResumingDriver", "RoundingTarget", "Row", "Rs485Mode", "Scale",
+    "ScaleTable", "ScanClass", "ScanCost", "ScanRepeater", "ScanningLink", "ScheduledLink", "Secret",
+    "SecretEntries", "SecretInUrl", "SelectTarget", "SerialLine", "SerialOpener", "SerialSettings",
+    "ServerEventLog", "ServerLink", "ServerModels", "Session", "SharedLineLink", "SharedLinkState",
+    "SimulatedSite", "SimulatedValues", "Sink", "Site", "Size", "SizedChunks", "Snapshot",
+    "SourceFilteringLink", "SourceModel", "Step", "StepDetails", "StorageError", "StoredCertificate",
+    "SystemClock", "Tag", "TagDiscoveryDriver", "TagReader", "TagSpec", "TagValue", "TakingOverDriver",
+    "TcpOpener", "Tester", "Timetable", "TlsFiles", "TrustStore", "UdpOpener", "UnmappedPoints",
+    "UplinkIntakes", "UsesGate", "UsesWrittenValues", "Validate", "ValidatingTarget", "Value", "ValueForm",
+    "ValueHoldingDriver", "ValueLimits", "ValueShape", "ValueType", "VariableController", "VariablePlan",
+    "VariableTarget", "Verdict", "WaitsForEarlierVersion", "Watches", "WebClient", "WebClientKeys",
     "WebCredentials", "WireCounts", "Witness", "Write", "WriteError", "WriteGuard", "WrittenValues",
     "apply_limit", "as_singles", "backoff_of", "ber", "canonical_port", "certificate_files", "close_once",
-    "command_limits", "confirm_request", "current_environment", "deadband_of", "decode_text", "defaults",
-    "device_layout", "echo", "emit", "encode_text", "fault", "first_few", "format_count", "format_ranges",
-    "generator_for", "has_lost_role", "host_port", "inhibition_check", "is_name", "is_same_value",
-    "is_withdrawn", "json_option", "layouts_by_scan", "lazy_part", "limits_of", "link_of_config",
-    "link_of_options", "link_report", "load_client_context", "no_claims", "open_once", "open_tls",
-    "pair_problems", "part_of", "per_template", "quality", "raise_first", "raise_if_cancelled", "ranges_of",
-    "raw_connection", "read_bounded", "reject_if_inhibited", "report_clock", "report_lost_events", "rfc3339",
+    "command_limits", "confirm_request", "current_environment", "deadband_of", "decode_file", "decode_text",
+    "defaults", "device_layout", "echo", "emit", "encode_text", "fault", "first_few", "format_count",
+    "format_ranges", "generator_for", "has_lost_role", "host_port", "inhibition_check", "is_name",
+    "is_same_value", "is_withdrawn", "is_workbook", "json_option", "layouts_by_scan", "lazy_part",
+    "limits_of", "link_of_config", "link_of_options", "link_report", "load_client_context", "no_claims",
+    "open_once", "open_tls", "pair_problems", "parsed_by", "part_of", "per_template", "quality",
+    "raise_first", "raise_if_cancelled", "ranges_of", "raw_connection", "raw_generator", "read_bounded",
+    "read_sheets", "read_table", "reject_if_inhibited", "report_clock", "report_lost_events", "rfc3339",
     "scan_layouts", "select_page", "server_report", "shortest_singles", "station_command", "step_connect",
     "step_listen", "step_open_port", "stream_opener", "tls_files", "write_outcome",
 ]  # fmt: skip
