@@ -23,6 +23,7 @@ from bench.fieldbus import (
     rtos,
     s7,
     serial_line,
+    slmp,
 )
 from bench.gateways import (
     attached_sites,
@@ -175,6 +176,7 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
         "bacnet": lambda: bacnet.measure_polling(folder / "bacnet"),
         "mqtt source": lambda: mqtt_source.measure_source(folder / "mqtt source", plan),
         "logix": lambda: logix.measure_logix(folder / "logix", plan),
+        "slmp": lambda: slmp.measure_slmp(folder / "slmp", plan),
         "translation": lambda: measure_translation(folder / "translation", plan),
         "journal": lambda: durable.measure_commits(folder, plan),
         "replay": lambda: durable.measure_replay(folder, plan),

@@ -75,6 +75,7 @@ GOALS: Final = (
     Goal("CPU per BACnet value, vs bacpypes3", "bacnet", "CPU x", 0.1),
     Goal("CPU per MQTT message read, vs Telegraf", "mqtt source", "CPU x", 0.8),
     Goal("Logix, CPU per value vs pylogix", "logix", "CPU x", 0.25),
+    Goal("Mitsubishi, CPU per value vs plc-comm-slmp", "slmp", "CPU x", 0.33),
     Goal("Modbus site, memory vs the first release", "first release", "memory x", 1.05, gate=1.05),
     Goal("CPU per point, all values change", "device all", "cpu_us_per_point", 1.5, "us"),
     Goal("CPU per point, 10 % change", "device tenth", "cpu_us_per_point", 0.6, "us"),

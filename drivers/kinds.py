@@ -16,6 +16,7 @@ SHIPPED_DRIVERS: Final = (
     "can",
     "s7",
     "logix",
+    "slmp",
     "rtos",
     "mqtt",
     "sparkplug",

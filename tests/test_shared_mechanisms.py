@@ -55,6 +55,7 @@ MECHANISMS = {
         "drivers/logix/tools/exports.py",
         "drivers/modbus/tools/importing/table/text_file.py",
         "drivers/s7/tools/importing/importer.py",
+        "drivers/slmp/tools/gx_works.py",
     ),
     # portable builds of Python lack these three
     r"os\.posix_spawn": ("gateway/aio/host/children.py",),

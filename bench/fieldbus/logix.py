@@ -84,7 +84,9 @@ def _run(command: list[str]) -> tuple[float, int, int]:
     return cpu_s * 1e6 / (len(scans) * TAGS), len(scans) * TAGS, count_wrong(scans)
 
 
-class _Sink:
+class ListSink:
+    """Keeps every batch."""
+
     def __init__(self) -> None:
         self.batches: Final[list[Batch]] = []
 
@@ -120,7 +122,7 @@ async def _read(port: str, seconds: str, folder: str) -> None:
         },
     }
     (Path(folder) / "gateway.yaml").write_text(json.dumps(config))
-    link, sink = compile_site(load(Path(folder), kinds())).links["plc"], _Sink()
+    link, sink = compile_site(load(Path(folder), kinds())).links["plc"], ListSink()
     task = asyncio.create_task(link.make_driver(sink=cast("Any", sink), clock=SystemClock()).run())
     while not sink.batches and not task.done():  # noqa: ASYNC110 - the sink has no event
         await asyncio.sleep(0.05)

@@ -50,6 +50,7 @@ from drivers.opcua.server_link import OpcUaExposed, OpcUaExposure, OpcUaServerLi
 from drivers.python.models import PythonDevice, PythonLink, PythonTag
 from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink, RtosTag
 from drivers.s7.models import S7Device, S7Expect, S7Link, S7Tag
+from drivers.slmp.models import SlmpDevice, SlmpLink, SlmpTag
 from drivers.snmp.models import SnmpDevice, SnmpLink, SnmpTag
 from drivers.sparkplug.models import SparkplugDevice, SparkplugLink, SparkplugTag
 from drivers.text.models import TextDevice, TextLink
@@ -163,6 +164,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs/reference/snmp-keys.md": (SnmpLink, SnmpDevice, SnmpTag),
     ROOT / "docs/reference/mbus-keys.md": (MbusLink, MbusDevice, MbusTag),
     ROOT / "docs/reference/logix-keys.md": (LogixLink, LogixTag),
+    ROOT / "docs/reference/slmp-keys.md": (SlmpLink, SlmpDevice, SlmpTag),
     ROOT / "docs/reference/bacnet-keys.md": (BacnetLink, BacnetDevice, BacnetTag, BacnetWrite),
     ROOT / "docs/reference/s7-keys.md": (S7Link, S7Device, S7Expect, S7Tag),
     ROOT / "docs/reference/rtos-keys.md": (RtosLink, RtosDevice, FirmwareKeys, RtosTag),

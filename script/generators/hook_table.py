@@ -32,6 +32,7 @@ LINKS: list[dict[str, Any]] = [
             ["dnp3", "iec104", "iec61850", "logix", "modbus", "rtos", "s7", "text"], 1
         )
     ),
+    {"driver": "slmp", "host": "127.0.0.1:20", "series": "q"},
     {"driver": "bacnet", "listen": "127.0.0.1:0", "broadcast": "127.0.0.1:1"},
     {"driver": "can", "interface": "slcan", "channel": "socket://127.0.0.1:1"},
     {"driver": "http", "url": "http://127.0.0.1:1/"},

@@ -21,6 +21,7 @@ CHAPTERS = {
         "drivers/iec61850": "IEC 61850",
         "drivers/logix": "Logix",
         "drivers/memory": "Memory tags",
+        "drivers/slmp": "Mitsubishi",
         "drivers/modbus": "Modbus",
         "drivers/mqtt": "MQTT devices",
         "drivers/opcua": "OPC UA",

@@ -29,7 +29,7 @@ SERVERS = {
     "fleet": "agent serve",
     "redundancy": "demo",
     "simulate": "bacnet can dicom dnp3 fhir hl7 http iec104 iec61850 logix mbus modbus mqtt opcua rtos s7 "
-    "snmp sparkplug text",
+    "slmp snmp sparkplug text",
 }
 FILES = {  # these write a file, or print one unchanged
     "": "import init schema support try",

@@ -34,6 +34,7 @@ ROOT = Path(__file__).parents[2]
         "python",
         "rtos",
         "s7",
+        "slmp",
         "snmp",
         "sparkplug",
         "text",

@@ -15,6 +15,7 @@ from tests.conformance.opcua_server import OpcUaServer
 from tests.conformance.python_device import PythonDevice
 from tests.conformance.rtos_board import RtosBoard
 from tests.conformance.s7_controller import S7Controller
+from tests.conformance.slmp_controller import SlmpController
 from tests.conformance.snmp_agent import SnmpAgent
 from tests.conformance.sparkplug_node import SparkplugNode
 from tests.conformance.text_device import PolledInstrument, StreamingInstrument
@@ -30,6 +31,7 @@ SHIPPED = {  # adapter, folder with quality.yaml, section
     "opcua": (OpcUaServer, "drivers/opcua", "conformance"),
     "s7": (S7Controller, "drivers/s7", "conformance"),
     "logix": (LogixController, "drivers/logix", "conformance"),
+    "slmp": (SlmpController, "drivers/slmp", "conformance"),
     "can": (RawCanNode, "drivers/can", "conformance of raw CAN"),
     "j1939": (J1939Node, "drivers/can", "conformance of J1939"),
     "canopen": (CanOpenNode, "drivers/can", "conformance of CANopen"),

@@ -23,6 +23,7 @@ STEPS = {
     "mqtt": ("'77'", '{"setpoint":90}'),
     "opcua": ("'double'", "90.0"),
     "s7": ("4d", "00 04 00 08 5a"),
+    "slmp": ("4d 00", "01 00 00 a8 01 00 5a 00"),
     "sparkplug": ("does not explain", "does not explain"),
     **dict.fromkeys(("http", "snmp", "text", "webhook"), ("'77'", None)),
 }

@@ -16,13 +16,14 @@ from tests.conformance.logix_controller import LogixController
 from tests.conformance.modbus_device import ModbusDevice
 from tests.conformance.opcua_server import OpcUaServer
 from tests.conformance.s7_controller import S7Controller
+from tests.conformance.slmp_controller import SlmpController
 from tests.conformance.virtual import check_in_virtual_time
 
 BY_TAG = {"tag": SETPOINT}
 BY_ADDRESS = {"at": "hr:1"}  # that of `SETPOINT`
 CONTROLLERS = [
     pytest.param(adapter, BY_TAG, marks=pytest.mark.slow)
-    for adapter in (S7Controller, LogixController, OpcUaServer)
+    for adapter in (S7Controller, LogixController, OpcUaServer, SlmpController)
 ]
 
 
@@ -124,6 +125,7 @@ def test_the_count_starts_again_at_the_highest_value_of_the_tag(adapter_class, t
     [
         (ModbusDevice, {"at": "co:0"}, "valve", {}),
         (S7Controller, {"tag": "life"}, "brake", {"life": {"at": "DB1.DBX58.0", "write": {}}}),
+        (SlmpController, {"tag": "life"}, "brake", {"life": {"at": "M17", "write": {}}}),
     ],
 )
 def test_a_bit_toggles_and_nothing_else_changes(adapter_class, output, bit, tags):

@@ -82,7 +82,7 @@ def test_gateway_does_not_import_the_public_modules():
 
 
 def is_kit_only(path):
-    return any((ROOT / path).is_relative_to(ROOT / "drivers" / kind) for kind in ("iec61850", "mbus"))
+    return any((ROOT / path).is_relative_to(ROOT / "drivers" / kind) for kind in ("iec61850", "mbus", "slmp"))
 
 
 def private_imports(source):
@@ -96,8 +96,8 @@ def private_imports(source):
     return [name for name in names if re.match(r"gateway\b(?!\.kit\.driver\b)", name)]
 
 
-def test_iec61850_driver_imports_only_the_public_module():
-    """It shows that the kit is enough for a complete driver. Export what it lacks."""
+def test_kit_only_drivers_import_only_the_public_module():
+    """They show that the kit is enough for a complete driver. Export what it lacks."""
     sources = filter(is_kit_only, python_files("drivers"))
     assert [(path, name) for path in sources for name in private_imports(text_of(path))] == []
 

@@ -31,6 +31,7 @@ _DEVICES: Final[dict[str, tuple[dict[str, Any], dict[str, Any]]]] = {
     "can": ({"source": 0}, {"at": "spn:190", "cycle": "1s"}),
     "s7": ({}, {"at": "DB10.DBD0", "type": "Real"}),
     "logix": ({}, {"at": "Level", "type": "REAL"}),
+    "slmp": ({}, {"at": "D100", "type": "REAL"}),
     "sparkplug": ({"group": "north", "node": "machine"}, {"at": "Level"}),
     "mqtt": ({"topic": "machine"}, {"at": "level"}),
     "http": ({}, {"at": "level"}),
@@ -50,6 +51,7 @@ def _sections(driver: str, port: int) -> dict[str, Any]:
         "sparkplug": {"url": f"mqtt://{address}"},
         "mqtt": {"url": f"mqtt://{address}"},
         "http": {"url": f"http://{address}"},
+        "slmp": {"host": address, "series": "iq-r"},
         "bacnet": {"listen": f"{LOOPBACK}:0", "broadcast": address},
         "can": {"interface": "slcan", "channel": f"socket://{address}", "bitrate": 250_000},
     }.get(driver, {"host": address})

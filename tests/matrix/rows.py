@@ -116,6 +116,7 @@ LINKS: Final[Mapping[str, Row]] = {
     "link/mbus": row(crash=CRASHES, others=Named(45)),
     "link/s7": row(crash=CRASHES, others=Named(45)),
     "link/logix": row(crash=CRASHES, others=Named(45)),
+    "link/slmp": row(crash=CRASHES, others=Named(45)),
     "link/bacnet": row(crash=CRASHES, others=Named(45)),
     "link/rtos": row(crash=CRASHES, others=Named(45)),
 }

@@ -66,6 +66,7 @@ def everything(plant: CountingUnits) -> dict[str, object]:
         "mixer": {"driver": "s7", "host": f"{LOOPBACK}:{free_port()}"},
         "board": {"driver": "rtos", "host": f"{LOOPBACK}:{free_port()}"},
         "line": {"driver": "logix", "host": f"{LOOPBACK}:{free_port()}"},
+        "lathe": {"driver": "slmp", "host": f"{LOOPBACK}:{free_port()}", "series": "q"},
         "sensors": {"driver": "mqtt", "url": f"mqtt://{LOOPBACK}:{free_port()}"},
         "q01": {"driver": "iec61850", "host": f"{LOOPBACK}:{free_port()}"},
         "hvac": {"driver": "bacnet", "listen": f"{LOOPBACK}:{free_port()}"},

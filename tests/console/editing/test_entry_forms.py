@@ -174,6 +174,7 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
         "s7": {"link.host": "127.0.0.1:4"},
         "iec61850": {"link.host": "127.0.0.1:18"},
         "logix": {"link.host": "127.0.0.1:14"},
+        "slmp": {"link.host": "127.0.0.1:19", "link.series": "iq-f"},
         "bacnet": {"link.listen": "127.0.0.1:0", "instance": "1001", "address": "127.0.0.1:9"},
         "mqtt": {"link.url": "mqtt://127.0.0.1:6", "topic": "sensors/a"},
         "http": {"link.url": "http://127.0.0.1:8/status.json"},

@@ -1,0 +1,1 @@
+"""A driver for Mitsubishi MELSEC controllers, over SLMP. It uses only `gateway.kit.driver`."""

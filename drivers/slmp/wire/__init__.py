@@ -1,0 +1,1 @@
+"""SLMP without I/O, as in the SLMP Reference Manual (SH-080956). A device is a kind of memory here."""
