@@ -177,6 +177,7 @@ class Core:
         )
         gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
+        self.recipe_devices: Final = gatekeeper.groups.busy_devices
         self._heartbeats: Final = gatekeeper.heartbeats
         self.slow_commands: Final = gatekeeper.slow
         self._unfinished_commands: Final = gatekeeper.unfinished

@@ -233,6 +233,7 @@ class Reloader:
         """Wait, for a limited time, for the commands that the reload would interrupt."""
         switches = SwitchWait(
             self._core.slow_commands.moving,
+            recipe_devices=self._core.recipe_devices,
             closes_link=partial(self._core.links.will_close, compiled),
             stops_server=any(servers.changed(compiled) for servers in self._services.find(Servers)),
         )

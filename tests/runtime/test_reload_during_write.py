@@ -1,4 +1,4 @@
-"""A reload waits for a write that takes several requests before it closes the link."""
+"""A reload waits for a write that takes several requests, and for a recipe, before it closes the link."""
 
 from __future__ import annotations
 
@@ -31,8 +31,11 @@ devices:
 """
 
 
-@pytest.mark.parametrize("ending", ["finishes", "finishes late", "times out", "shutdown"])
-def test_reload_during_a_write(tmp_path, monkeypatch, ending):
+@pytest.mark.parametrize(
+    "ending", ["finishes", "finishes late", "finishes a recipe", "times out", "shutdown"]
+)
+def test_reload_during_a_write(tmp_path, monkeypatch, caplog, ending):
+    caplog.set_level("INFO", "gateway.links")
     config, plc = tmp_path / "gateway.yaml", memory_plc.MemoryPlc({1: bytes(604)})
     config.write_text(CONFIG % 600)
     paused, resume = asyncio.Event(), asyncio.Event()
@@ -67,22 +70,28 @@ def test_reload_during_a_write(tmp_path, monkeypatch, ending):
         writing = asyncio.create_task(write("table", [0x0101] * 300))
         await until(lambda: plc.writes or writing.done())
         assert not writing.done(), writing.result()
-        if finishes:
+        if ending == "finishes a recipe":
             values = [
                 Assignment(device="d", tag="table", value=[0x0101] * 300),
                 Assignment(device="d", tag="step", value=0),
             ]
-            recipe = asyncio.create_task(gateway.dispatcher.command_all(values, issuer="test"))
+            waiting = asyncio.create_task(gateway.dispatcher.command_all(values, issuer="test"))
+        elif finishes:
+            waiting = asyncio.create_task(write("table", [0x0101] * 300))
         config.write_text(CONFIG % 602)
         reloading = asyncio.create_task(gateway._reloader.reload())
-        if ending != "times out":
+        if ending == "finishes a recipe":
+            await until(lambda: "reload waits for recipes" in caplog.messages)
+            assert not gateway.links.offline_reason("d"), "a stop is still possible"
+            resume.set()
+        elif ending != "times out":
             await until(lambda: gateway.links.offline_reason("d"))
             assert (await write("step", 1)).reason == "d is offline: a reload is closing its link"
             (resume if finishes else gateway._stop).set()
         result = await writing
         if finishes:
-            queued = await recipe
-            assert queued.outcome is (Outcome.SENT if ending == "finishes" else Outcome.REJECTED), queued
+            queued = await waiting
+            assert queued.outcome is (Outcome.REJECTED if ending == "finishes late" else Outcome.SENT), queued
             assert (result.outcome, plc.blocks[1][:600]) == (Outcome.SENT, b"\1" * 600)
         else:
             assert result.outcome is Outcome.UNKNOWN
