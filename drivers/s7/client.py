@@ -284,9 +284,7 @@ class S7Client(AsyncClient):
 
         `sending()` is called just before the request.
         """
-        if (
-            len(writes) > self._items_proven
-        ):  # a controller may ignore items, or disconnect: a read shows that
+        if len(writes) > self._items_proven:  # if so many break the connection, a read does no harm
             await self.read_items([item for item, _ in writes])
             if len(writes) > self._items_proven:
                 raise ControllerError(

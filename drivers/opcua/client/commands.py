@@ -143,7 +143,8 @@ class NodeCommands(DeviceCommands[Item, None]):
         """Return how many of the first targets are different variables; see `BatchCommands`."""
         nodes: set[NodeId] = set()
         for target in targets:
-            if target.call or target.pulse or target.node is None or target.node in nodes:
+            is_plain = target.call is None and target.pulse is None
+            if not is_plain or target.node is None or target.node in nodes:
                 break
             nodes.add(target.node)
         return len(nodes)
