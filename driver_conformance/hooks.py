@@ -104,6 +104,7 @@ from gateway.features.documents.components import ConnectingSource, HasComponent
 from gateway.pipeline.flow.uplink import HasRemark
 from gateway.pipeline.plan.advice.dead_ends import LinkWithUnreadTags, ServerWithAmbiguousWrites
 from gateway.pipeline.plan.plugins import driver_plugin
+from gateway.pipeline.status.write_only import LinkWithWriteOnlyTags
 from gateway.pipeline.translate.documents.document_zone import ZonedKind
 
 OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
@@ -118,6 +119,7 @@ OPTIONAL_PROTOCOLS: Final[Mapping[type, tuple[type, ...]]] = {
         IgnoringLink,
         LinkWithUnreadTags,
         LinkWithWarnings,
+        LinkWithWriteOnlyTags,
         MessageLink,
         MemberResolvingLink,
         OutputFollowingLink,

@@ -121,6 +121,9 @@ def compile_link(
         sendable=sendable,
         unsupervised=_unsupervised(devices, plans),
         outputs=written_bits(plans),
+        write_only=frozenset(
+            (plan.device, tag) for plan in plans if plan.is_only_sent for tag in plan.writable
+        ),
     )
 
 
@@ -216,13 +219,14 @@ def _find_signal(address: object, database: Database, protocol: str) -> Signal |
     databases = [database]
     if protocol == J1939:
         from drivers.can.j1939.parameters import common_parameters
+        from drivers.can.j1939.spn_lookup import live_signals
 
+        if isinstance(address, ParameterAddress):
+            return next((signal for _message, signal in live_signals(address.spn, database)), None)
         databases.append(common_parameters())
     for candidate in databases:
         if isinstance(address, NamedSignal) and message_named(candidate, address.message):
             return named_signal(candidate, address)
-        if isinstance(address, ParameterAddress) and address.spn in candidate.by_spn:
-            return candidate.by_spn[address.spn][1]
     return None
 
 

@@ -36,6 +36,11 @@ class LinkPlan(msgspec.Struct, frozen=True):
     sendable: tuple[str, ...] = ()  # messages that can be composed from the configuration alone
     unsupervised: tuple[str, ...] = ()  # received messages that have no cycle and are not declared as events
     outputs: Mapping[str, tuple[str, ...]] = {}  # the bits that each writable `device/tag` sets
+    write_only: frozenset[tuple[str, str]] = frozenset()  # by device and tag
+
+    def write_only_tags(self) -> frozenset[tuple[str, str]]:
+        """Return the tags in messages that only the gateway sends. Implements `LinkWithWriteOnlyTags`."""
+        return self.write_only
 
     def resolved_outputs(self, tag: str) -> tuple[str, ...]:
         """Return the bits that a tag's commands set. Implements `OutputResolvingLink`."""

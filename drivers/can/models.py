@@ -346,7 +346,18 @@ class CanTag(J1939TagKeys, SignalTagKeys, Tag):  # type: ignore[misc]  # `invali
         implied = None if isinstance(self.at.place, NamedSignal | BitField) else self.at.place.value_type()
         return ValueType(self.type) if implied is None or "type" in self.model_fields_set else implied
 
+    @property
+    def lists_fault_texts(self) -> bool:
+        """Whether `native` turns a list of faults into an array of texts, which servers can expose."""
+        return (
+            bool(self.native)
+            and isinstance(self.at.place, j1939.FaultAddress)
+            and self.at.place.part == "list"
+        )
+
     def native_type(self) -> NativeType | None:
+        if self.lists_fault_texts:
+            return NativeType(Element.STRING, 0)
         is_unsigned = isinstance(self.at.place, ObjectAddress) and self.at.place.type == "uint64"
         return NativeType(Element.UINT64) if is_unsigned else None
 

@@ -32,6 +32,7 @@ class CanPlugin(DriverPlugin):
             "HasRemark",
             "IgnoringLink",
             "LinkWithWarnings",
+            "LinkWithWriteOnlyTags",
             "OutputResolvingLink",
             "ReportingLink",
         ),

@@ -73,7 +73,8 @@ signals:
   commands do not resend expired, stale or uncertain values of other signals in the frame: {status: done, proof: [tests/drivers/can/signals/test_can_set_points.py]}
   named states, long names, 64-bit integers, warnings from gateway check: {status: done, proof: [tests/drivers/can/signals/test_can_meanings.py]}
   single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/signals/test_can_meanings.py::test_responses_to_another_tester"]}
-  polling by OBD-II and UDS, and ISO-TP: {status: todo, kind: not-planned, why: "the gateway sends no diagnostic requests, and drops multi-frame responses"}
+  polling one OBD-II or UDS value for each identifier: {status: done, proof: [tests/drivers/can/signals/test_diagnostic_polling.py]}
+  OBD-II and UDS by name, and ISO-TP: {status: todo, kind: not-planned, why: "each identifier has one fixed request, and multi-frame responses are dropped"}
   imported maps yield the same values as the database, and each guess is reported: {status: done, how: "compared with cantools on public databases", proof: [tests/drivers/can/database/test_import_values.py]}
   finding tags in the console: {status: done, how: "with python-can on a serial adapter; not tested on SocketCAN", proof: [tests/drivers/can/test_can_browse.py]}
   a pair copies a database that was uploaded in a form: {status: todo, kind: defect, why: "a pair copies only YAML files and secrets; upload the same file on both gateways"}

@@ -56,6 +56,7 @@ from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.recorded_tags import ConfiguredTags
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.tag_inputs import TagInputs
+from gateway.pipeline.status.write_only import write_only_tags
 from gateway.runtime import file_monitor, orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
@@ -359,7 +360,7 @@ class Gateway:
             parts=self._parts,
             clock=self._clock,
             site=compiled.site,
-            inputs=TagInputs(compiled.virtual, compiled.windows),
+            inputs=TagInputs(compiled.virtual, compiled.windows, write_only_tags(compiled.links.values())),
             crashes=self._crashes.problems,
             receivers=core.deliveries.accounts,
         )
@@ -535,7 +536,10 @@ class Gateway:
         self._core.apply(compiled, self.services.connect)
         self._active.compiled = compiled
         self._active.own_layouts = compiled.internal_layouts
-        self.status.set_site(compiled.site, TagInputs(compiled.virtual, compiled.windows))
+        self.status.set_site(
+            compiled.site,
+            TagInputs(compiled.virtual, compiled.windows, write_only_tags(compiled.links.values())),
+        )
 
     def _on_reloaded(self) -> None:
         if self._reloader.repeats_discovery:

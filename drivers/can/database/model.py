@@ -187,12 +187,17 @@ class Database:
 
     @cached_property
     def by_spn(self) -> dict[int, tuple[Message, Signal]]:
-        """The message and signal for each SPN that the files define."""
-        signals: dict[int, tuple[Message, Signal]] = {}
+        """The first message and signal for each SPN that the files define."""
+        return {spn: entries[0] for spn, entries in self.all_by_spn.items()}
+
+    @cached_property
+    def all_by_spn(self) -> dict[int, list[tuple[Message, Signal]]]:
+        """All messages and signals for each SPN that the files define."""
+        signals: dict[int, list[tuple[Message, Signal]]] = {}
         for message in self.messages:
             for signal in message.signals:
                 if signal.spn is not None:
-                    signals.setdefault(signal.spn, (message, signal))
+                    signals.setdefault(signal.spn, []).append((message, signal))
         return signals
 
     @property

@@ -61,11 +61,16 @@ class Commands:
         self._targets: Final[list[_Target]] = []
         self._writable: Final[dict[tuple[str, str], tuple[_Target, WritableSignal]]] = {}
         self._clears: Final[dict[tuple[str, str], ClearAddress]] = {}
+        self._unclear: Final[dict[tuple[str, str], str]] = {}  # tags without a signal, and why
         for station in stations:
             self._add(station)
 
     def _add(self, station: J1939Device) -> None:
         name = station.plan.name
+        for column, problem in station.plan.foreign.items():
+            self._unclear[name, station.plan.tags[column]] = (
+                f"found {problem.found}, expected {problem.expected}"
+            )
         for tag, clear_address in station.plan.clears.items():
             self._clears[name, tag] = clear_address
         for plan, reader in zip(station.plan.messages, station.readers, strict=True):
@@ -93,6 +98,8 @@ class Commands:
             return (
                 "" if value is True or value == 1 else f"found {value!r}, expected true to clear the faults"
             )
+        if (device, tag) in self._unclear:
+            return self._unclear[device, tag]
         target, writable = self._writable[device, tag]
         try:
             encode(target.plan.message, writable.signal, value)

@@ -101,7 +101,7 @@ class J1939Device:
         return has_moved
 
     def mark_foreign_tags(self) -> None:
-        """Make the tags bad that name another sender's message, and give the remedy as a warning."""
+        """Make the tags bad that have no message of this device, and give the remedy as a warning."""
         if problems := [*self.plan.foreign.values()]:
             self._readings.mark(self.plan.foreign, q.BAD | q.CONFIG_FAULT)
             tags = first_few([self.plan.tags[column] for column in self.plan.foreign], 3)
@@ -182,6 +182,7 @@ class J1939Device:
                 self._readings,
                 with_faults=watch(Timing(cycle_ns=_FAULT_CYCLE_NS) if pgn == DM1 else usual),
                 without_faults=watch(usual),
+                text_columns=self.plan.fault_texts,
                 old_version=self.plan.model.spn_version,
                 report=report if pgn == DM1 else None,
                 on_old_code=self._warn_of_guessed_layout,

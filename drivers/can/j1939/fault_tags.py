@@ -38,6 +38,7 @@ class FaultTags:
         *,
         with_faults: WatchedMessage,
         without_faults: WatchedMessage,
+        text_columns: Collection[int],
         old_version: SpnVersion,
         report: Report | None,
         on_old_code: Callable[[], None],
@@ -52,6 +53,7 @@ class FaultTags:
         self.malformed = 0
         self._state: Final = [(column, address) for column, address in tags if address.part != "change"]
         self._changes: Final = [column for column, address in tags if address.part == "change"]
+        self._text_columns: Final = text_columns
         self._readings: Final = readings
         self._with_faults: Final = with_faults
         self._without_faults: Final = without_faults
@@ -98,7 +100,10 @@ class FaultTags:
             self._report([_fault(code, is_stop=is_stop, of=len(report.codes)) for code in report.codes])
 
     def _tag_values(self, report: FaultReport) -> tuple[list[Value], list[Quality]]:
-        values = [_value(address, report) for _column, address in self._state]
+        values = [
+            _texts(report) if column in self._text_columns else _value(address, report)
+            for column, address in self._state
+        ]
         return values, [q.BAD | q.INVALID if value is None else q.GOOD for value in values]
 
     def _publish_changes(
@@ -133,6 +138,10 @@ def fault_text(code: TroubleCode) -> str:
     parameter = common_parameters().by_spn.get(code.spn)
     name = f"SPN {code.spn}" if parameter is None else parameter[1].comment
     return f"{name}: {failure_mode(code.fmi)}"
+
+
+def _texts(report: FaultReport) -> Value:
+    return [f"spn {code.spn} fmi {code.fmi}: {fault_text(code)}" for code in report.codes]
 
 
 def _value(address: FaultAddress, report: FaultReport) -> Value:

@@ -15,6 +15,7 @@ from drivers.can.j1939.address import ClearAddress, FaultAddress, IdentityAddres
 from drivers.can.j1939.destinations import destination_of, destinations_of_others
 from drivers.can.j1939.parameters import common_parameters
 from drivers.can.j1939.senders import foreign_tags, seen_from, usual_source
+from drivers.can.j1939.spn_lookup import choose_signal, is_known
 from drivers.can.models import CanDevice, CanTag
 from drivers.can.protocol import ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
@@ -50,8 +51,9 @@ class DevicePlan(msgspec.Struct, frozen=True, kw_only=True):
     faults: tuple[tuple[int, FaultAddress], ...] = ()
     identity: tuple[tuple[int, IdentityAddress], ...] = ()
     clears: Mapping[str, ClearAddress] = {}  # commands that clear faults, by tag
+    fault_texts: frozenset[int] = frozenset()  # the columns of `faults` that list texts
     request_ns: Mapping[int, int] = {}  # configured request intervals, by column
-    foreign: Mapping[int, Problem] = {}  # the tags that name another sender's message, and stay bad
+    foreign: Mapping[int, Problem] = {}  # tags that stay bad: another sender's message, or an unclear SPN
 
 
 def plan_devices(
@@ -79,7 +81,10 @@ def _plan_group(
     devices: Sequence[ProtocolDevice], database: Database, *, has_address: bool
 ) -> tuple[list[DevicePlan], list[Problem]]:
     merged = _with_common(database, _fields(devices))
-    foreign = {device.spec.name: foreign_tags(device, database) for device in devices}
+    foreign = {
+        device.spec.name: foreign_tags(device, database) | _unclear_parameters(device, database, merged)
+        for device in devices
+    }
     problems: list[Problem] = []
     readable: list[ProtocolDevice] = []
     others: list[dict[int, _NonSignalAddress]] = []
@@ -100,7 +105,7 @@ def _plan_group(
         readable.append(msgspec.structs.replace(device, columns=tuple(signals)))
         others.append(other)
     messages, message_problems = plan_messages(
-        readable, merged, lambda tag: _signal_of(tag_model(tag).at.place, merged)
+        readable, merged, lambda tag: _signal_of(tag_model(tag).at.place, database, merged)
     )
     plans = [
         _device_plan(device, other, [plan for plan in messages if plan.device == device.spec.name], merged)
@@ -135,6 +140,7 @@ def _device_plan(
         clears={
             tags[column]: address for column, address in others.items() if isinstance(address, ClearAddress)
         },
+        fault_texts=frozenset(column for column, model in models.items() if model.lists_fault_texts),
         request_ns=request_ns,
     )
 
@@ -172,7 +178,7 @@ def _tag_error(model: CanTag, database: Database, *, has_address: bool) -> tuple
             f"{feature} on a bus where the gateway has no address",
             "an address on the link, such as address: 0xF9",
         )
-    if isinstance(address, ParameterAddress) and _parameter(address, database) is None:
+    if isinstance(address, ParameterAddress) and not is_known(address.spn, database):
         found = f"the parameter {address}, which is in no database and is not built in"
         return (
             "at",
@@ -194,18 +200,27 @@ def _identifier_error(model: CanTag, database: Database) -> tuple[str, str, str]
     return "at", found, "a 29-bit identifier, or a device without source and name"
 
 
-def _signal_of(address: object, database: Database) -> NamedSignal | BitField:
+def _unclear_parameters(device: ProtocolDevice, database: Database, merged: Database) -> dict[int, Problem]:
+    """Return the columns whose SPN does not determine one live signal, each with its remedy."""
+    problems = {}
+    for column in device.columns:
+        tag = device.spec.tags[device.layout.points[column].tag]
+        address = tag_model(tag).at.place
+        if not (isinstance(address, ParameterAddress) and is_known(address.spn, merged)):
+            continue
+        if isinstance(reason := choose_signal(address.spn, database, merged), str):
+            expected = "the name of one signal, or its bits; the tag stays bad"
+            problems[column] = Problem((*tag.path, "at"), f"{address}, {reason}", expected)
+    return problems
+
+
+def _signal_of(address: object, database: Database, merged: Database) -> NamedSignal | BitField:
     if isinstance(address, ParameterAddress):
-        signal = _parameter(address, database)
-        assert signal is not None  # checked by `_tag_error`
-        return signal
+        entry = choose_signal(address.spn, database, merged)
+        assert not isinstance(entry, str)  # checked by `_unclear_parameters`
+        return NamedSignal(entry[0].name, entry[1].name)
     assert isinstance(address, NamedSignal | BitField)  # other address types have no signal
     return address
-
-
-def _parameter(address: ParameterAddress, database: Database) -> NamedSignal | None:
-    entry = database.by_spn.get(address.spn)
-    return None if entry is None else NamedSignal(entry[0].name, entry[1].name)
 
 
 def _fields(devices: Sequence[ProtocolDevice]) -> list[BitField]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -35,9 +35,12 @@ from drivers.can.signals.outputs import frame_address, signal_outputs
 from drivers.can.signals.protection import NIBBLE_PROFILES, Protection
 from drivers.can.signals.reading import MessageReader, TagSignal
 from drivers.can.signals.sending import MessageSender, Repetition, WritableSignal
+from drivers.can.wire.j1939.identifier import has_destination
 from gateway.config.parsing.scalars import choice
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import Problem
+
+_PROPRIETARY_A: Final = 0xEF00  # devices use this PGN in both directions
 
 _OCTET, _NIBBLE = 8, 4
 
@@ -77,6 +80,13 @@ class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
     def is_sent(self) -> bool:
         """Whether the gateway sends this message."""
         return bool(self.writable) or self.is_unsolicited
+
+    @property
+    def is_only_sent(self) -> bool:
+        """Whether the device does not send this message: it is declared, or a standard command to it."""
+        pgn = self.message.pgn
+        is_command = self.message.is_j1939 and has_destination(pgn) and pgn & 0xFF00 != _PROPRIETARY_A
+        return self.declaration is not None or is_command
 
     def make_sender(self, reader: MessageReader, host: ProtocolHost) -> MessageSender:
         """Create the sender of this message."""

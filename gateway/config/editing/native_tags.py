@@ -15,14 +15,15 @@ from gateway.config.tag import Tag
 
 
 def can_be_native(model: type[Tag], keys: Mapping[str, Any]) -> bool:
-    """Return whether a tag has no key `native`, and is valid with `native: true`."""
+    """Return whether a tag has no key `native`, and `native: true` would select the type of its values."""
     if "native" in keys or model.has_own_native_key:
         return False
     try:
-        tag = model.model_validate({**keys, "native": True})
+        plain, tag = model.model_validate(keys), model.model_validate({**keys, "native": True})
     except ValidationError:  # validation of the configuration reports it
         return False
-    return not any(True for _ in tag.problems())
+    has_type = plain.point_native_type() is not None or plain.date_form() is not None
+    return has_type and not any(True for _ in tag.problems())
 
 
 def with_native_key(workspace: Workspace, operation: Operation) -> Operation:

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 class TagInputs:
     """The direct inputs of the derived tags of one configuration, indexed on first use."""
 
-    def __init__(self, virtual: VirtualPlan, windows: WindowPlan | None) -> None:
+    def __init__(
+        self, virtual: VirtualPlan, windows: WindowPlan | None, write_only: Sequence[tuple[str, str]] = ()
+    ) -> None:
+        self.write_only: Final = write_only  # the tags whose only input is a command, with their devices
         self._virtual: Final = virtual
         self._groups: Final = () if windows is None else windows.groups
         self.layouts: Final[frozenset[Layout]] = frozenset(

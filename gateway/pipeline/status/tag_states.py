@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import starmap
 from typing import Final, TypeAlias
 
 from gateway.config.site import Site
@@ -55,6 +56,10 @@ class TagAssessor:
             for layout, column in filter(None, map(self._position, link.facts.overdue_tags)):
                 if state_at(states, layout, column) is TagState.NOT_READ_YET:
                     states[layout][column] = TagState.FAULT
+        for layout, column in filter(None, starmap(self._hub.image.place, self.inputs.write_only)):
+            quality = reading_of(self._hub.image.snapshot(layout), column).quality
+            if layout in states and quality & ~q.LEVEL_MASK in {q.NOT_YET_READ, q.STALE}:
+                states[layout][column] = TagState.WRITE_ONLY
         for name, (_value, quality) in self._hub.manual_values.items():
             if (position := self._position(name)) is not None and position[0] in states:
                 state = TagState.BLOCKED if q.is_bad(quality) else TagState.SUBSTITUTED

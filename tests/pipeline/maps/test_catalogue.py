@@ -22,7 +22,6 @@ pytestmark = pytest.mark.slow
 
 # No source documents these values. The form names them.
 MISSING = {
-    "j1939-genset": ["power"],
     "wmbusmeters-heat": ["heat output", "flow", "flow temperature", "return temperature"],
     "wmbusmeters-water": ["flow"],
 }

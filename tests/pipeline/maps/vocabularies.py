@@ -99,6 +99,7 @@ GENERATOR = Vocabulary(
         "(coolant|oil)-temperature": "°C",
         "oil-pressure": "kPa",
         "fuel-level": "%",
+        "mode|run|alarm-[a-z-]+": None,
     },
     signs={"generating": {f"power{PHASE}": 1}},
 )

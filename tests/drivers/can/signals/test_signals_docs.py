@@ -18,7 +18,7 @@ BO_ 513 Wish: 8 X
 
 
 def test_the_examples_work(tmp_path):
-    site, messages = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
+    site, _polling, messages = re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL)
     (tmp_path / "machine.dbc").write_text(DATABASE)
     more = messages.replace("\n", "\n    ").replace("Brake", "Pump")
     for text in (site, re.sub(r"messages:\n.*\n    tags", f"{more}tags", site)):
