@@ -32,6 +32,8 @@ REPEATING = {
     *((key, Fault.CRASH) for key in _OTHER_LINKS - {"link/can", "link/s7"}),
     *((key, fault) for key in ("link/presses", "uplink/alerts") for fault in (Fault.HANG, Fault.POISON)),
     ("link/presses", Fault.TRICKLE),
+    # The tests of tests/drivers/mbus send cut, garbled and endless responses.
+    *(("link/mbus", fault) for fault in (Fault.TRICKLE, Fault.POISON)),
 }
 CELLS = [pytest.param(*cell, marks=pytest.mark.long if cell in REPEATING else ()) for cell in cells(VIRTUAL)]
 

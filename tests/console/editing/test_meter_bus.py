@@ -7,7 +7,7 @@ from tests.kit.simulate.simulator import simulator
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, until
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]
 
 
 @pytest.fixture(scope="module")
