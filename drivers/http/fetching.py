@@ -105,7 +105,7 @@ class Fetcher:
             finally:
                 self._idle.append(client)
         self._failed.discard(target)
-        return await self._decoders.decode(decoder, body)
+        return await self._decoders.decode(decoder, body, target)
 
     async def _request(self, client: WebClient, target: str) -> HttpResponse:
         try:

@@ -275,7 +275,8 @@ class Webhook(ReadOnlyDriver):
         self._counts["in progress"] += 1
         try:
             decoder = self._paths[path]
-            body = await self._decoders.decode(decoder, decompress(body, head.headers, self.body_bytes_max))
+            body = decompress(body, head.headers, self.body_bytes_max)
+            body = await self._decoders.decode(decoder, body, path)
             if self._paths.get(path, "") != decoder:
                 return self.reject(503, _RELOADED, peer)
             self.bodies[path] = body, self._clock.monotonic_ns()

@@ -21,6 +21,7 @@ from gateway.core.clock import Clock
 from gateway.core.driver import AddDevices, DiscoveredDevice, DiscoveryDeferredError
 from gateway.core.ports import Receipt, Sink
 from gateway.kit.ignored_input import IgnoredInput
+from gateway.kit.messages.paths import ABSENT
 from gateway.kit.messages.payloads import PayloadError
 from gateway.kit.mqtt.held_messages import HeldMessage, HeldMessages
 from gateway.kit.mqtt.subscriber import Delivery
@@ -45,6 +46,11 @@ def _describe_misfit(pattern: DevicePlan, topic_filter: str, delivery: Delivery)
     """Return why a message without values is unexpected, or "" if the pattern does not ask for it."""
     for feed in (feed for feed in pattern.feeds if topic_filter in feed.topics):
         try:
+            if (
+                feed.format == pattern.model.decoder
+                and pattern.selector(feed).decode(delivery.payload) is ABSENT
+            ):
+                continue
             if not pattern.model.where or (
                 feed.format != GATEWAY and pattern.selector(feed).select(delivery.payload)
             ):

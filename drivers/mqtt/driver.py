@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -75,7 +75,12 @@ class MqttDriver:
         self._points_read = 0
         self._removed_before = 0  # `values_missing` of the readers that were replaced
         self._decoding: Final = Decoding(
-            self._on_messages, sink=sink, clock=clock, ignored=self._subscriber.ignored
+            read=self._on_messages,
+            lose=self._lose_devices,
+            is_connected=lambda: not self._lost_reason,
+            sink=sink,
+            clock=clock,
+            ignored=self._subscriber.ignored,
         )
         self._discovery: Final = Discovery(
             parts,
@@ -131,6 +136,7 @@ class MqttDriver:
         self._subscriber.set_state_dir(state)
         self._duplicates.set_state_dir(state)
         self._discovery.set_state_dir(state)
+        self._decoding.set_file(state / "mqtt" / f"{self.link.name}.undecoded")
 
     def use_positions(self, positions: ResumePositions) -> None:
         """Set the link's resume positions. Implements `ResumingDriver`."""
@@ -143,6 +149,7 @@ class MqttDriver:
     async def run(self) -> None:
         """Receive messages until cancelled."""
         await self._duplicates.load()
+        await self._decoding.restore()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._decoding.run())
             await self._discovery.restore(self._decoding.decoded)
@@ -208,7 +215,14 @@ class MqttDriver:
                 held.append(receipt)
         self._points_read += sum([len(batch.values) for batch in batches])
         stored = self._sink.put_all(batches)
-        return self._duplicates.finish([*self._taken.add(taken, stored)] if taken else [stored]) + held
+        receipts = self._taken.add(taken, stored, self._decoding.has_repeats) if taken else [stored]
+        return self._duplicates.finish([*receipts]) + held
+
+    def _lose_devices(self, names: Iterable[str]) -> None:
+        if not self._sink.is_blocked():
+            wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
+            devices = filter(None, map(self.devices.get, names))
+            self._sink.put_all([batch for device in devices for batch in device.lose(wall_ns, now_ns)])
 
     def _on_skipped(self, topic: str, reason: str) -> None:
         self._router.skip(topic, reason)
@@ -227,7 +241,6 @@ class MqttDriver:
                 device.gateway_input.reader.doubt()
             device.offline_ns.clear()  # it may return unnoticed; the broker repeats a retained state
         self._discovery.availability.clear()
-        self._decoding.discard()
         self._is_loss_pending = True
         if not self._sink.is_blocked():
             self._sink.put_all(self._loss_batches())

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 from zlib import crc32
 
@@ -40,10 +40,13 @@ class TakenMessages:
     def __contains__(self, delivery: Delivery) -> bool:
         return _digest(delivery) in self._digests
 
-    def add(self, deliveries: Sequence[Delivery], receipt: Receipt) -> Sequence[Receipt]:
+    def add(
+        self, deliveries: Sequence[Delivery], receipt: Receipt, has_waiting_repeats: Callable[[], bool]
+    ) -> Sequence[Receipt]:
         """Remember messages, and return what they must wait for: a repeat also waits for its original."""
         self._digests.extend(map(_digest, deliveries))
-        self.is_complete |= not deliveries[-1].is_duplicate  # a broker sends the repeats first
+        if not self.is_complete:  # a broker sends the repeats first
+            self.is_complete = not (deliveries[-1].is_duplicate or has_waiting_repeats())
         while self._uncommitted and self._uncommitted[0].is_committed():
             self._uncommitted.popleft()
         self._uncommitted.append(receipt)

@@ -279,10 +279,10 @@ class TextDriver:
             first = enumerate(islice(self._held, _DECODED_AT_ONCE))
             entries = [(row, line, now) for row, (line, now) in first if isinstance(line, Line)]
             try:
-                results = await self._decoders.decode_all(name, [line.data for _, line, _ in entries])
+                results = await self._decoders.decode_first(name, [line.data for _, line, _ in entries])
             except LinkError as error:  # no sender keeps the lines, and the tags must become bad
                 results = [DecodedPayload.of(line.data, name, str(error)) for _, line, _ in entries]
-            for (row, line, now), data in zip(entries, results, strict=True):
+            for (row, line, now), data in zip(entries, results, strict=False):
                 if row < len(self._held) and self._held[row][0] is line:  # a reload may have released it
                     self._held[row] = line._replace(data=data), now
             self._release()

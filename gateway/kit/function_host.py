@@ -41,6 +41,10 @@ _ORDERS: Final = {
 }
 
 
+class _ResultError(Exception):
+    """A function has returned what it must not. The text follows its name."""
+
+
 def _builtin(value: Any) -> object:
     """Convert a number or an array of NumPy, or a subclass of a built-in type."""
     if hasattr(value, "tolist"):
@@ -76,18 +80,20 @@ def _perform(module: ModuleType, call: Call, data: bytes) -> bytes:
     if call.role == "step":
         message = Message(_document_kind(call.document_type), data)
         if (result := function(message)) is not None and result is not message:
-            raise TypeError(f"found the result {type(result).__name__}, expected None: change the message")
+            raise _ResultError(f"returned {type(result).__name__}, expected None: change the message instead")
         return message.data
     arguments, settings = msgspec.json.decode(data)
     result = function(*arguments, **settings)
     if call.role == "write" and result is False:
-        raise ValueError("it returned False")
+        raise _ResultError("returned False")
     return _encode_fields(result) if call.role == "read" else b""
 
 
 def _reply(path: str, subject: str, work: Callable[[], bytes]) -> Reply:
     try:
         data = work()
+    except _ResultError as error:
+        return Reply(CallOutcome.RAISED, reason=f"{subject} {error}")
     except BaseException as error:  # noqa: BLE001 - the gateway reports it
         return _failure(path, subject, error)
     if len(data) > DATA_BYTES_MAX:
@@ -102,7 +108,7 @@ def _failure(path: str, subject: str, error: BaseException) -> Reply:
     place = f"{os.path.basename(path)}, line {frames[-1][1]}" if frames else subject  # noqa: PTH119
     outcome, action = next(
         (order for kind, order in _ORDERS.items() if isinstance(error, kind)),
-        (CallOutcome.RAISED, f"raised {type(error).__name__}"),
+        (CallOutcome.RAISED, f"raised {_public_name(type(error))}"),
     )
     text = str(error)
     is_literal = bool(frames) and text in frames[-1][0].f_code.co_consts
@@ -110,6 +116,12 @@ def _failure(path: str, subject: str, error: BaseException) -> Reply:
     if is_literal and text:
         return Reply(outcome, reason=f"{place} {action}: {text}")
     return Reply(outcome, reason=f"{place} {action}", detail=text)
+
+
+def _public_name(kind: type) -> str:
+    return next(
+        base for base in kind.__mro__ if not base.__module__.startswith(("gateway.", "drivers."))
+    ).__name__
 
 
 def _serve(path: str, channel: socket.socket) -> None:

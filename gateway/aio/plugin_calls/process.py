@@ -10,7 +10,6 @@ import socket
 import subprocess
 import weakref
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -181,12 +180,6 @@ class PluginThread:
             except asyncio.CancelledError:
                 self.process.kill()
                 raise
-
-    async def run(
-        self, function: PluginFunction, inputs: Sequence[bytes], *, timeout_s: float
-    ) -> list[Reply]:
-        """As `PluginProcess.run`."""
-        return await self.perform(partial(self.process.run, function, inputs, timeout_s=timeout_s))
 
     def close(self) -> None:
         """End the process and the thread."""

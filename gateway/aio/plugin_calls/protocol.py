@@ -17,7 +17,7 @@ _LENGTH_BYTES: Final = 4
 # Beyond: The call fails.
 DATA_BYTES_MAX: Final = 64 << 20
 # Limit (Plug-in files): Time for one call of a decoder.
-# Beyond: The message is counted as unreadable. After two in a row, so are all for the next 30 s.
+# Beyond: The message is counted as unreadable.
 DECODER_TIMEOUT_S: Final = 5.0
 # Limit (Plug-in files): Time for one call of a step.
 # Beyond: The document is dead-lettered.

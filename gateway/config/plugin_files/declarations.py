@@ -85,7 +85,8 @@ class PluginFile(msgspec.Struct, frozen=True, kw_only=True):
         libraries = self.path.with_name(LIBRARIES)
         for name in self.imports:
             if not (name in sys.modules or find_spec(name) or PathFinder.find_spec(name, [str(libraries)])):
-                yield f"{self.path} imports {name}, which is missing: use `pip install --target {libraries}`"
+                remedy = f"put it into {libraries}, for example with `pip install --target`"
+                yield f"{self.path} imports {name}, which is missing: {remedy}"
 
 
 def plugin_path(name: str) -> Path:

@@ -6,64 +6,72 @@ attaches the function's result to it.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Sequence
-from typing import Final
+import time
+from collections.abc import Hashable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
-from gateway.aio.plugin_calls.protocol import DECODER_TIMEOUT_S, CallOutcome
+from gateway.aio.plugin_calls.protocol import DECODER_TIMEOUT_S, CallOutcome, Reply
 from gateway.config.plugin_files.names import FunctionRole, PluginFunction
-from gateway.kit.messages.payloads import PAYLOAD_BYTES_MAX, DecodedPayload
+from gateway.kit.messages.payloads import DecodedPayload
 
-_TIMEOUTS_IN_ROW: Final = 2
-_REST_S: Final = 30.0
+if TYPE_CHECKING:
+    from gateway.aio.plugin_calls.process import PluginThread
+
+_TURN_S: Final = 0.05  # the time for which one caller should occupy a process
 
 
 class _Decoder:
-    """One function, with its own process."""
+    """One process of a function. Its callers take turns."""
 
     def __init__(self, name: str) -> None:
         from gateway.aio.plugin_calls.process import PluginThread
 
         self.function: Final = PluginFunction.parse(FunctionRole.DECODER, name)
-        self.thread: Final = PluginThread(self.function.file)
-        self._timeouts = 0
-        self._rests_until_s = 0.0
+        self.thread: Final[PluginThread] = PluginThread(self.function.file)
+        self._at_once = 1
 
-    async def results(self, payloads: Sequence[bytes]) -> list[bytes | str]:
-        loop, results = asyncio.get_running_loop(), list[bytes | str]()
-        while len(results) < len(payloads) and loop.time() >= self._rests_until_s:
-            inputs = [bytes(payload) for payload in payloads[len(results) :]]
-            for reply in await self.thread.run(self.function, inputs, timeout_s=DECODER_TIMEOUT_S):
-                results.append(reply.full_reason or reply.data)
-                self._timeouts = self._timeouts + 1 if reply.outcome is CallOutcome.TIMED_OUT else 0
-            if self._timeouts >= _TIMEOUTS_IN_ROW:  # acknowledgements are in order, so others wait too
-                self._rests_until_s = loop.time() + _REST_S
-        hangs = f"{self.function} keeps taking more than {DECODER_TIMEOUT_S:g} s"
-        return results + [hangs] * (len(payloads) - len(results))
+    def take_turn(self, payloads: Sequence[bytes]) -> list[Reply]:
+        """Decode as many payloads as fit into a turn, at least one. Blocks."""
+        self.thread.process.load(self.function)
+        inputs, started_s = [bytes(payload) for payload in payloads[: self._at_once]], time.monotonic()
+        replies = self.thread.process.call(self.function, inputs, timeout_s=DECODER_TIMEOUT_S)
+        self._at_once = 1 + int(len(replies) * _TURN_S / max(time.monotonic() - started_s, 1e-6))
+        return replies
 
 
 class Decoders:
-    """The decoders of one link. Each starts at its first use, and ends with `close`."""
+    """The decoders of one link. Each starts at its first use, and ends with `close`.
+
+    A sender whose last payload has timed out gets a second process, where it delays no healthy sender.
+    """
 
     def __init__(self) -> None:
-        self._decoders: Final[dict[str, _Decoder]] = {}
+        self.hanging: Final[set[Hashable]] = set()  # those senders
+        self._decoders: Final[dict[tuple[str, bool], _Decoder]] = {}
 
-    async def decode_all(self, name: str, payloads: Sequence[bytes]) -> list[bytes]:
-        """Return the payloads with a decoder's results. Raises `LinkError` if it cannot be called at all."""
-        if name not in self._decoders:
-            self._decoders[name] = _Decoder(name)
-        results = iter(await self._decoders[name].results(list(filter(_fits, payloads))))
-        return [DecodedPayload.of(item, name, next(results)) if _fits(item) else item for item in payloads]
+    async def decode_first(
+        self, name: str, payloads: Sequence[bytes], sender: Hashable = None
+    ) -> list[bytes]:
+        """Return the first payloads, at least one, with a decoder's results.
 
-    async def decode(self, name: str | None, payload: bytes) -> bytes:
-        """Like `decode_all` for one payload. Without a name, it is returned as it is."""
-        return payload if name is None else (await self.decode_all(name, [payload]))[0]
+        Raises `LinkError` if the decoder cannot be called at all.
+        """
+        key = name, sender in self.hanging
+        if (decoder := self._decoders.get(key)) is None:
+            decoder = self._decoders[key] = _Decoder(name)
+        replies = await decoder.thread.perform(partial(decoder.take_turn, payloads))
+        self.hanging.discard(sender)
+        if replies[-1].outcome is CallOutcome.TIMED_OUT:
+            self.hanging.add(sender)
+        pairs = zip(payloads, replies, strict=False)
+        return [DecodedPayload.of(payload, name, reply.full_reason or reply.data) for payload, reply in pairs]
+
+    async def decode(self, name: str | None, payload: bytes, sender: Hashable = None) -> bytes:
+        """Like `decode_first` for one payload. Without a name, it is returned as it is."""
+        return payload if name is None else (await self.decode_first(name, [payload], sender))[0]
 
     def close(self) -> None:
         """End the processes."""
         while self._decoders:
             self._decoders.popitem()[1].thread.close()
-
-
-def _fits(payload: bytes) -> bool:
-    return len(payload) <= PAYLOAD_BYTES_MAX

@@ -17,6 +17,7 @@ import msgspec
 
 from gateway.core.encoding.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
+from gateway.kit.messages.paths import ABSENT
 
 Format: TypeAlias = Literal["json", "plain", "cbor", "msgpack"]
 
@@ -75,7 +76,10 @@ def decode_payload(payload: bytes, payload_format: str = "json") -> Any:
 
 @cache
 def decoder_for(payload_format: str) -> Callable[[bytes], Any]:
-    """Return `decode_payload` for one format, or for the name of a decoder in a plug-in file."""
+    """Return `decode_payload` for one format, or for the name of a decoder in a plug-in file.
+
+    The content is `ABSENT` if a decoder ignores the payload.
+    """
     decode_any_size = _DECODERS.get(payload_format) or partial(_decoder_result, payload_format)
 
     def decode(payload: bytes) -> Any:
@@ -104,7 +108,7 @@ def _decoder_result(name: str, payload: bytes) -> Any:
         result = decode_blocking(name, bytes(payload))
     if isinstance(result, str):
         raise PayloadError(result)
-    return _json(result)
+    return ABSENT if result == b"null" else _json(result)
 
 
 def _json(payload: bytes) -> Any:

@@ -161,7 +161,8 @@ class Router(Generic[T]):
         Raises `PayloadError` before the first one. `on_no_records` is called for each target whose `records`
         path the message lacks.
         """
-        content = self.decode(payload)
+        if (content := self.decode(payload)) is ABSENT:
+            return ()
         if not self._is_selective and content.__class__ is not list:
             return ((content, self.unconditional, False),)
         lists = {}

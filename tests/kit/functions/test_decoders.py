@@ -14,6 +14,7 @@ from gateway.core.contracts.browse import BrowseQuery, BrowseTarget
 from gateway.features.demo.ports import free_port
 from gateway.kit.messages import decoders
 from gateway.kit.messages.dry_run import explain_payload
+from gateway.kit.mqtt import held_messages
 from gateway.kit.mqtt.subscriber import Delivery
 from gateway.kit.simulate.mqtt_broker import local_broker
 from gateway.pipeline.plan.compiled import compile_site
@@ -37,6 +38,7 @@ SOURCE = """
         return None if payload == b"skip" else {"v": 4 if payload == b"hang" else int(payload, 16)}
 """
 DEVICE = {"decoder": "hexes.decode", "tags": {"v": {"at": "v", "type": "int"}}}
+DROPPED = "messages that could not wait for a decoder"
 DEVICES = {"a": {"topic": "a", "availability": "a/up", **DEVICE}, "b": {"topic": "b", "tags": {"v": {}}}}
 
 
@@ -56,42 +58,71 @@ def with_broker(folder, scenario, devices=DEVICES):
 
 def test_a_slow_decoder_keeps_its_devices_order_and_delays_no_other(tmp_path, file):
     async def scenario(rig, publish):
-        for topic, payload in [
-            ("a", "0a"),
-            ("a", "hang"),
-            ("a", "zz"),
-            ("a", "skip"),
-            ("a/up", "offline"),
-            ("b", "1"),
-        ]:
-            await publish(topic, payload.encode())
-        await rig.until(lambda: rig.last("b/v") == (1, "good"))
-        assert rig.driver._subscriber._uncommitted >= 5  # not acknowledged
+        for payload in ("0a", "hang", "zz", "skip"):
+            await publish("a", payload.encode())
+        await publish("a/up", b"offline")
+        await publish("b", b"1")
+        await rig.until(lambda: rig.last("b/v") == (1, "good") and not rig.driver._subscriber._uncommitted)
+        assert (tmp_path / "mqtt/line.undecoded").exists()
         assert (4, "good") not in rig.history("a/v")
         file.with_suffix(".py.go").touch()
-        await rig.until(lambda: not rig.driver._subscriber._uncommitted)
+        await rig.until(lambda: not (tmp_path / "mqtt/line.undecoded").exists())
         assert [value for value, _ in rig.history("a/v")] == [10, 4, None]
         assert rig.report().counters["unreadable messages"] == 1
         assert "hexes.py, line 7 raised ValueError" in rig.report().warning
-        device = rig.driver.devices["a"]
-        assert device.last_payload("v") is None  # the last message has no field
 
     with_broker(tmp_path, scenario)
 
 
-def test_messages_wait_for_a_missing_file(tmp_path, file, plugins, monkeypatch):
-    monkeypatch.setattr(decoding, "_RETRY_S", 0.05)
-    file.unlink()
-
+def test_an_ignored_message_is_no_fault(tmp_path):
     async def scenario(rig, publish):
+        await publish("a", b"skip")
+        await publish("s/new", b"skip")
+        await rig.until(lambda: rig.report().counters["messages"] == 2 and not rig.driver._decoding._lanes)
+        assert (rig.report().warning, rig.status("a")[0]) == ("", "unknown")
+
+    with_broker(tmp_path, scenario, {"a": {"topic": "a", **DEVICE}, "s": {"topic": "s/+", **DEVICE}})
+
+
+def test_messages_wait_for_a_missing_file_also_across_a_restart(tmp_path, file, plugins):
+    async def fail(rig, publish):
         await publish("a", b"01")
-        await rig.until(lambda: "hexes.py does not exist" in rig.report().warning)
-        plugins.write("hexes", SOURCE)
-        await rig.until(lambda: rig.last("a/v"))
-        assert [value for value, _ in rig.history("a/v")] == [1]
+        await rig.until(lambda: rig.last("a/v") == (1, "good"))
+        file.unlink()
+        await publish("a", b"02")
+        await publish("a", b"03", qos=0)
+        await rig.until(lambda: rig.last("a/v") == (None, "bad/comm-lost"))
+        assert "hexes.py does not exist" in rig.report().losses[0]
+        await rig.until(lambda: not rig.driver._decoding._unsaved)
+        await rig.until(lambda: all(saved.is_committed() for saved in rig.driver._decoding._file._messages))
+
+    async def recover(rig, _publish):
+        await rig.until(lambda: rig.last("a/v") == (3, "uncertain/stale+possible-repeat"))
+        assert [value for value, _ in rig.history("a/v")][-2:] == [2, 3]
         assert not rig.report().warning
 
-    with_broker(tmp_path, scenario)
+    with_broker(tmp_path, fail)
+    plugins.write("hexes", SOURCE)
+    with_broker(tmp_path, recover)
+
+
+@reaches("gateway.aio.plugin_calls.protocol.DECODER_TIMEOUT_S")
+def test_a_device_whose_messages_hang_costs_others_nothing_after_the_first(tmp_path, monkeypatch):
+    async def scenario(rig, publish):
+        monkeypatch.setattr(decoders, "DECODER_TIMEOUT_S", 0.3)
+        await publish("a", b"hang")
+        await rig.until(lambda: rig.report().counters["unreadable messages"] == 1)
+        monkeypatch.setattr(decoders, "DECODER_TIMEOUT_S", 600)
+        monkeypatch.setattr(held_messages, "HELD_MAX", 2)
+        monkeypatch.setattr(decoding, "_AT_ONCE", 1)
+        for number in range(5):
+            await publish("a", b"hang")
+            await publish("c", b"%d" % number)
+        await rig.until(lambda: len(rig.history("c/v")) == 5 and not rig.driver._subscriber._uncommitted)
+        assert [value for value, _ in rig.history("c/v")] == [0, 1, 2, 3, 4]
+        assert rig.report().counters[DROPPED] >= 3  # beyond the file's limit
+
+    with_broker(tmp_path, scenario, {name: {"topic": name, **DEVICE} for name in "ac"})
 
 
 def test_a_reload_gives_waiting_messages_their_new_format(tmp_path, file):
@@ -102,8 +133,8 @@ def test_a_reload_gives_waiting_messages_their_new_format(tmp_path, file):
         await rig.until(lambda: rig.report().warning)
         rig.driver.adapt(compile_link(tmp_path, {"a": {"topic": "a", "tags": DEVICE["tags"]}}))
         await publish("a", b'{"v": 2}')
-        await rig.until(lambda: len(rig.history("a/v")) == 2)
-        assert [value for value, _ in rig.history("a/v")] == [1, 2]
+        await rig.until(lambda: rig.last("a/v") == (2, "good"))
+        assert [value for value, _ in rig.history("a/v")] == [None, 1, 2]
 
     with_broker(tmp_path, scenario)
 
@@ -115,9 +146,7 @@ def test_waiting_messages_with_qos_0_are_bounded_and_their_loss_is_counted(tmp_p
 
     async def scenario(rig, _publish):
         rig.driver._receive([Delivery("a", b"01", qos=0)] * 5)
-        assert rig.report().counters["dropped QoS 0 messages for a decoder"] == 2
-        rig.driver._on_lost("cut")
-        assert rig.report().counters["dropped QoS 0 messages for a decoder"] == 5
+        assert rig.report().counters[DROPPED] == 2
 
     with_broker(tmp_path, scenario)
 
@@ -160,19 +189,6 @@ def test_find_tags_lists_decoded_fields(tmp_path):
             assert [node.label for node in (await browser.page(BrowseQuery(parent="a"))).nodes] == ["v"]
 
     with_broker(tmp_path, scenario)
-
-
-@reaches("gateway.aio.plugin_calls.protocol.DECODER_TIMEOUT_S")
-def test_a_hang_costs_one_message_unless_it_repeats(monkeypatch):
-    async def main():
-        running = decoders.Decoders()
-        with contextlib.closing(running):
-            monkeypatch.setattr(decoders, "DECODER_TIMEOUT_S", scaled_timeout(0.5))
-            payloads = await running.decode_all("hexes.decode", [b"hang", b"01", b"hang", b"hang", b"02"])
-        return [payload.results["hexes.decode"] for payload in payloads]
-
-    first, second, _, _, last = asyncio.run(main())
-    assert ("took more than" in first, second, "keeps taking more than" in last) == (True, b'{"v":1}', True)
 
 
 def test_commands_without_a_gateway_call_the_decoder(tmp_path):
