@@ -12,13 +12,13 @@ from drivers.logix.variable import STRUCTURES, DataType, Variable, parse_type
 from drivers.logix.wire.paths import TagPath, parse_route, parse_tag
 from drivers.logix.wire.types import BY_NAME
 from gateway.config.form_hints import NETWORK, FormHints
-from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.pulsed_write import PulsedWrite
+from gateway.config.section_models.heartbeat import HeartbeatDevice
 from gateway.config.tag import Tag, TagValue
 from gateway.config.values import Duration, Host, HostPort, parsed_by
 from gateway.core.errors import Problem

@@ -15,10 +15,15 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.form_hints import FormHints
 from gateway.config.keys.expect import ExpectedValues
-from gateway.config.keys.heartbeat import OWN_ADDRESS, TAG_DESCRIPTION, Heartbeat, heartbeat_problems
 from gateway.config.model import Model, Name
 from gateway.config.models import Device
 from gateway.config.parsing.scalars import format_value
+from gateway.config.section_models.heartbeat import (
+    OWN_ADDRESS,
+    TAG_DESCRIPTION,
+    Heartbeat,
+    heartbeat_problems,
+)
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem

@@ -15,7 +15,6 @@ from drivers.s7.data_types import CODES, DataType, parse_type
 from drivers.s7.variable import NUMBERED_AREAS, Area, Variable
 from gateway.config.form_hints import DATA_FORMAT, LIMITS, MONITORING, FormHints
 from gateway.config.keys.expect import ExpectedValues
-from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.value_keys import wide_encoding_problems
 from gateway.config.kinds import DriverModels
@@ -24,6 +23,7 @@ from gateway.config.models import Device, Link
 from gateway.config.plugins.installing import missing_library
 from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.resolve.local_dates import TimeZoneKey, time_zone_problem
+from gateway.config.section_models.heartbeat import HeartbeatDevice
 from gateway.config.tag import Tag, TagValue
 from gateway.config.values import Duration, Host, HostPort, parsed_by
 from gateway.core.errors import Problem

@@ -19,7 +19,6 @@ from gateway.config.document_models import DestinationModel, SourceModel
 from gateway.config.draft import PLACEHOLDER_HOST, Draft, DraftDevice, DraftTag, Remark
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.certificate_keys import certificate_files, pair_problems
-from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.lines import Port, Rs485Mode, SerialSettings, canonical_port
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.keys.web_client import WebClientKeys
@@ -30,6 +29,7 @@ from gateway.config.parsing.tree import FilePosition
 from gateway.config.plugins.packages import lazy_part
 from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.secret_marks import NotSecret, Secret, SecretEntries, SecretInUrl
+from gateway.config.section_models.heartbeat import HeartbeatDevice
 from gateway.config.section_models.links import Demote, Device, Link
 from gateway.config.section_models.servers import Exposed, Exposure, ServerLink
 from gateway.config.site import DeviceSpec, ExposedPoint, LinkSpec, ScanClass, Site

@@ -62,7 +62,6 @@ from gateway.cluster.settings.storage import EtcdSection, NatsSection, S3Section
 from gateway.config.document_models import DestinationModel, DocumentRoute, SourceModel
 from gateway.config.keys.alarms import AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm, TagAlarm
 from gateway.config.keys.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
-from gateway.config.keys.heartbeat import TagHeartbeat
 from gateway.config.keys.journal import HistorySection, JournalSection
 from gateway.config.keys.lines import Rs485Mode
 from gateway.config.keys.meter_key import MeterKey
@@ -88,6 +87,7 @@ from gateway.config.models import (
 )
 from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.resolve.bridges import DeviceBridge, ServerBridge
+from gateway.config.section_models.heartbeat import TagHeartbeat
 from gateway.config.tag import HomeAssistantTag, Tag, Write
 from gateway.config.tags.virtual import VirtualTag
 from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmsSection

@@ -21,7 +21,7 @@ from drivers.modbus.polling.write import ByPower, WriteTarget
 from drivers.modbus.scale import POWER_MAX, ScalePower
 from drivers.modbus.tag import ModbusTag, ModbusWrite
 from drivers.modbus.wire.pdu import Table
-from gateway.config.keys.heartbeat import OWN_ADDRESS
+from gateway.config.section_models.heartbeat import OWN_ADDRESS
 from gateway.core.point import Value
 from gateway.core.values.scale import Scale
 

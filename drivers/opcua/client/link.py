@@ -17,7 +17,6 @@ from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, Method
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
 from gateway.config.form_hints import SECURITY, FormHints
 from gateway.config.keys.certificate_keys import pair_problems
-from gateway.config.keys.heartbeat import HeartbeatDevice
 from gateway.config.keys.publish import Patterns
 from gateway.config.keys.reconnect import Reconnect
 from gateway.config.model import Model, defaults
@@ -26,6 +25,7 @@ from gateway.config.parsing.scalars import format_value
 from gateway.config.plugins.installing import missing_library
 from gateway.config.pulsed_write import PulsedWrite
 from gateway.config.secret_marks import SecretInUrl
+from gateway.config.section_models.heartbeat import HeartbeatDevice
 from gateway.config.tag import Tag, TagValue
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault
 from gateway.core.errors import Problem

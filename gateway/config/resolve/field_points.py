@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.keys.heartbeat import OWN_ADDRESS, heartbeat_of
 from gateway.config.resolve.outlines import discovered_address, link_entry
+from gateway.config.section_models.heartbeat import OWN_ADDRESS, heartbeat_of
 from gateway.config.site import DeviceSpec, Site, TagSpec
 from gateway.config.tags.device_tags import per_template
 from gateway.core.contracts.abilities import implements

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from gateway.config.keys.heartbeat import OWN_ADDRESS, Heartbeat, heartbeat_of
 from gateway.config.parsing.scalars import choice
+from gateway.config.section_models.heartbeat import OWN_ADDRESS, Heartbeat, heartbeat_of
 from gateway.config.site import DeviceSpec, Site
 from gateway.core.command import Command, CommandResult, Outcome, Policy, RejectionCause
 from gateway.core.errors import Problem

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from drivers.modbus.serving.server import Client, Permission
-from gateway.config.keys.heartbeat import OWN_ADDRESS
+from gateway.config.section_models.heartbeat import OWN_ADDRESS
 from tests.drivers.modbus.gateway_rig import LatePlc, in_virtual_time, request, running
 from tests.drivers.modbus.rig import Plc, compile_link_parts, driven, frame
 from tests.support.running import server_of

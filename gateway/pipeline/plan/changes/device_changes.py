@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.keys.heartbeat import heartbeat_of
+from gateway.config.section_models.heartbeat import heartbeat_of
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.point import INTERNAL_PREFIX
 from gateway.pipeline.plan.compiled import CompiledSite
