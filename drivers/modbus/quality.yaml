@@ -137,6 +137,7 @@ faults:
   an invalid response for one tag leaves the other tags good: {status: done, proof: [tests/drivers/modbus/test_connection_habits.py]}
   reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/polling/test_driver.py]}
+  retries use the free time, and delay no pulse or heartbeat: {status: done, proof: [tests/drivers/modbus/polling/test_retries.py]}
   with three of 32 slaves dead on one serial line, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   frames that an adapter delivers in chunks: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_chunks.py]}
   an echo that follows noise: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_echo.py]}
