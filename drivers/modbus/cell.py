@@ -131,6 +131,8 @@ class FieldCode:
         if sentinels:
             listed = tuple_text([repr(number) for number in sentinels])
             self._check(f"{self.value} in {listed}", f"{self.value} not in {listed}")
+        if field.invalid_from is not None:
+            self._check(f"{self.value} >= {field.invalid_from}", f"{self.value} < {field.invalid_from}")
 
     def _check(self, bad: str, good: str, quality: Quality = NOT_A_VALUE) -> None:
         self.checks.append(Check(bad, good, quality))

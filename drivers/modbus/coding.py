@@ -89,6 +89,7 @@ def _bits(value: object) -> tuple[int, int]:
 
 
 SUNSPEC: Final = "sunspec"
+OVERFLOW: Final = "overflow"  # any int32 whose high word is 7FFFh
 
 
 def _invalid(value: object) -> list[object]:
@@ -100,7 +101,7 @@ def _invalid(value: object) -> list[object]:
 
 
 def _sentinel(value: object) -> int | float | str:
-    return SUNSPEC if value == SUNSPEC else parse_number(value)
+    return str(value) if value in (SUNSPEC, OVERFLOW) else parse_number(value)
 
 
 def _sentinels(kind: DataType) -> tuple[float, ...]:
@@ -131,7 +132,7 @@ At = Annotated[Address, PlainValidator(_address), WithJsonSchema(TEXT_OR_INT)]
 _BITS_SCHEMA: Final = {"anyOf": [{"type": "string", "pattern": "^[0-9]+(-[0-9]+)?$"}, {"type": "integer"}]}
 OrderName = Annotated[str, PlainValidator(_order), WithJsonSchema(_ORDER_SCHEMA)]
 ScaleField = Annotated[Scale | ScaleTable | Address, PlainValidator(_scale), WithJsonSchema(_SCALE_SCHEMA)]
-_SENTINEL_SCHEMA: Final = {"anyOf": [{"type": "number"}, {"const": SUNSPEC}]}
+_SENTINEL_SCHEMA: Final = {"anyOf": [{"type": "number"}, {"const": SUNSPEC}, {"const": OVERFLOW}]}
 Invalid = Annotated[
     tuple[Annotated[int | float | str, PlainValidator(_sentinel), WithJsonSchema(_SENTINEL_SCHEMA)], ...],
     BeforeValidator(_invalid),
@@ -186,7 +187,7 @@ class Coding(Model):
     invalid: Invalid = Field(
         default_factory=tuple,
         description='Raw values that mean "no value". sunspec: the SunSpec "not implemented" values for '
-        "the type.",
+        "the type. overflow, in the list: any int32 whose high word is 7FFFh.",
     )
 
     @classmethod
@@ -260,8 +261,10 @@ class Coding(Model):
             invalid=tuple(
                 number
                 for sentinel in self.invalid
+                if sentinel != OVERFLOW
                 for number in (_sentinels(kind) if isinstance(sentinel, str) else (sentinel,))
             ),
+            invalid_from=0x7FFF0000 if OVERFLOW in self.invalid else None,
             empty_is_invalid=is_sunspec and kind is DataType.STRING,
             low=low,
             high=high,
@@ -365,11 +368,13 @@ class Coding(Model):
     def _invalid_problems(self) -> Iterable[Problem]:
         kind = self.data_type
         for position, value in enumerate(self.invalid):
+            if value == OVERFLOW and (kind is not DataType.INT32 or self.bits is not None):
+                yield Problem(("invalid", position), f"overflow with type {self.type_name}", "a whole int32")
+            if value == SUNSPEC and kind not in NOT_IMPLEMENTED and not kind.is_float:
+                listed = format_choices([member.value for member in NOT_IMPLEMENTED])
+                expected = f"{listed}, a float or a string; or an explicit list of values"
+                yield Problem(("invalid", position), f"sunspec with type {self.type_name}", expected)
             if isinstance(value, str):
-                if kind not in NOT_IMPLEMENTED and not kind.is_float:
-                    listed = format_choices([member.value for member in NOT_IMPLEMENTED])
-                    expected = f"{listed}, a float or a string; or an explicit list of values"
-                    yield Problem(("invalid", position), f"sunspec with type {self.type_name}", expected)
                 continue
             try:
                 ValueField(type=kind, start=0, invalid=(value,))

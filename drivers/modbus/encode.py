@@ -77,7 +77,7 @@ def _as_number(value: Value) -> int | float:
 
 
 def _reject_sentinel(field: Field, value: Value, raw: float) -> None:
-    if raw in field.sentinels():
+    if raw in field.sentinels() or (field.invalid_from is not None and raw >= field.invalid_from):
         raise FoundExpectedError(f"{value!r} (raw {raw!r})", "a value that is not listed as invalid")
 
 

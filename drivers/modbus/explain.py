@@ -72,7 +72,9 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
         scaled = value
         if value is None:
             scaled = _decode_value(
-                location, msgspec.structs.replace(value_field, invalid=(), low=None, high=None), data
+                location,
+                msgspec.structs.replace(value_field, invalid=(), invalid_from=None, low=None, high=None),
+                data,
             )[0]
         steps.append(
             Step(name="scale", how=_describe_scale(value_field.scale, location), value=_displayable(scaled))
@@ -80,6 +82,8 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     if quality != GOOD and value_field.invalid:
         listed = ", ".join(_number(number) for number in value_field.invalid)
         steps.append(Step(name="invalid", how=f'the raw values {listed} mean "no value"'))
+    if quality != GOOD and value_field.invalid_from is not None:
+        steps.append(Step(name="invalid", how="the high word 7FFFh means an overflow"))
     return Read(steps, value, quality)
 
 
@@ -152,7 +156,7 @@ def _locate(parts: CompiledLink, device: str, tag: str) -> _TagLocation:
 def _raw_field(value_field: Field) -> Field:
     """Return a copy of the field without scaling, sentinels or range limits."""
     return msgspec.structs.replace(
-        value_field, scale=None, invalid=(), low=None, high=None, empty_is_invalid=False
+        value_field, scale=None, invalid=(), invalid_from=None, low=None, high=None, empty_is_invalid=False
     )
 
 

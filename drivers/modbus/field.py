@@ -227,6 +227,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     scale: AnyScale | None = None
     # raw values that mean "no value"; signed integers may be given unsigned, as in 0x8000
     invalid: tuple[float, ...] = ()
+    invalid_from: int | None = None  # this raw value and all higher ones mean "no value"
     empty_is_invalid: bool = False  # whether an empty string means "no value"
     low: float | None = None  # lower limit in engineering units
     high: float | None = None

@@ -91,7 +91,7 @@ maps:
   the spreadsheet export lists the members of a device's own array: {status: todo, kind: not-planned, why: "it keeps the `{n}` row with its `repeat`, as it is written in the file"}
   a map proposes the scan rate of a slow device: {status: todo, kind: not-planned, why: "a Huawei SDongle that takes more than a second per request cannot keep the default of 1s; the link says so, and the values arrive more slowly"}
   the form warns of a unit ID that is in use on the link: {status: todo, kind: defect, why: "a second device keeps the unit ID that the form fills in; only the review and `gateway check` warn of the duplicate"}
-  the form's field "Template or map" omits replaced maps for a new device: {status: todo, kind: defect, why: "only the list of known devices omits them"}
+  the form's field "Template or map" omits replaced maps: {status: todo, kind: missing-test, why: "only the list of known devices is tested"}
   battery set-points of all hybrid inverters: {status: todo, kind: not-planned, why: "only the Deye, GoodWe, Sungrow and Victron maps have them; the limits and modes of other makes were not compared in two sources"}
   the same signs for all meters:
     status: exempt
@@ -99,19 +99,13 @@ maps:
     when: "In the meter maps, only active power and energy have uniform signs. Current, reactive power and most power factors keep the meter's own sign, so sums over different models can be wrong."
     remedy: "Check the signs under a known load, and reverse them with a negative `scale`."
     why: "most sources do not define the signs"
-  every overflow of the EM24-DIN:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The map `carlo-gavazzi-em24` recognises an overflow only if its low word is 0 or FFFFh. Any other overflow is a very large good value."
-    remedy: "Give the tags a `range`, which makes such values uncertain."
-    why: "the maker documents only the high word, 7FFFh"
+  every overflow of the EM24-DIN: {status: done, how: "in `carlo-gavazzi-em24-full`", proof: [tests/pipeline/maps/test_catalogue.py]}
   energy totals of meters with tariffs:
     status: todo
     kind: defect
     risk: wrong
-    when: "The replaced maps `siemens-pac2200` and `siemens-pac3200` read only the energy of tariff 1, which is too low if the meter switches tariffs. The same may apply to the imported energy of the Janitza UMG 604."
-    remedy: "Use `siemens-pac2200-full` or `siemens-pac3200-full`. For the UMG 604, compare the energy with the display."
+    when: "The replaced maps `siemens-pac2200` and `siemens-pac3200` read only the energy of tariff 1, which is too low if the meter switches tariffs. The same may apply to the imported energy of the Janitza UMG 604. The replaced map `carlo-gavazzi-em24` shows some overflows as very large values."
+    remedy: "Use the map whose name ends in `-full`; `gateway plan` names the devices. For the UMG 604, compare the energy with the display."
 
 reading:
   a fast scan class overtakes a long scan: {status: todo, kind: defect, why: "scans are queued whole, in order; the link warns that it cannot keep its period"}

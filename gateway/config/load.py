@@ -334,7 +334,7 @@ def _assemble(
         devices={**specs, **calculated.devices},
         device_patterns=devices.pattern_specs,
         habits={
-            name: Habits(file.name, file.about.settings, file.about.link_settings)
+            name: Habits(file.name, file.about.settings, file.about.link_settings, file.about.replaced_by)
             for name, file in (maps.extended_maps | maps.loaded_maps).items()
         },
         supplied_devices=tuple(supplied),

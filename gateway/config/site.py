@@ -121,6 +121,7 @@ class Habits(msgspec.Struct, frozen=True):
     map: str
     settings: Mapping[str, object]
     link_settings: Mapping[str, object]
+    replaced_by: str | None = None
 
 
 class UplinkSpec(msgspec.Struct, frozen=True, kw_only=True):

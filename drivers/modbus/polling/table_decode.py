@@ -110,6 +110,8 @@ def _recipe(coded: Coded) -> _Recipe | None:
     field = coded.field
     if field.type not in _TYPES or field.bits is not None or not isinstance(field.scale, Scale | None):
         return None
+    if field.invalid_from is not None:
+        return None
     shape = SHAPES[field.type]
     assert shape.code is not None
     return _Recipe(

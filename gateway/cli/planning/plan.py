@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
-from gateway.core.formatting import size
+from gateway.core.formatting import first_few, size
 from gateway.terminal.hooks import collect
 from gateway.terminal.json_output import emit, is_json, json_option
 from gateway.terminal.parameters import config_argument, parse_duration_ns
@@ -160,8 +161,19 @@ def _notes(compiled: CompiledSite) -> tuple[str, ...]:
         *uplink_lines(compiled),
         *bridge_lines(compiled.site, compiled.bridges),
         *history_lines(compiled),
+        *_replaced_maps(compiled),
         *collect(lambda hooks: hooks.plan_lines(compiled)),
     )
+
+
+def _replaced_maps(compiled: CompiledSite) -> Iterator[str]:
+    site = compiled.site
+    for name, habits in site.habits.items():
+        devices = [
+            item.name for item in site.devices.values() if habits.replaced_by and item.template == name
+        ]
+        if devices:
+            yield f"map {name} of {first_few(devices, 3)}: {habits.replaced_by} corrects or extends it"
 
 
 def _per_request(scan: ClassCost) -> str:

@@ -86,7 +86,7 @@ export async function namesOf(forms, kinds, driver) {
       const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
       return [...forms.time_zones.filter((zone) => zone === timeZone), ...forms.time_zones];
     }
-    if (kind === "device map" && driver) return (await api("GET", "device-types")).maps.filter((map) => map.driver === driver).map((map) => map.name);
+    if (kind === "device map" && driver) return (await api("GET", "device-types")).maps.filter((map) => map.driver === driver && !map.replaced_by).map((map) => map.name);
     if (kind.endsWith(" map")) return (await api("GET", "maps")).filter((map) => `${map.kind} map` === kind).map((map) => map.name);
     return (kind === "template" ? await readChildren(["templates"]) : await entriesOf(forms, kind)).map((entry) => entry.key);
   };

@@ -55,3 +55,13 @@ def test_an_overloaded_line_gets_a_warning_with_a_period_that_fits(tmp_path):
     assert "s7 (connection) is 80% busy" in text
     assert "such as every 1.2 s" in text
     assert "on one MS/TP line" in text
+
+
+def test_a_device_with_a_replaced_map_is_named(tmp_path):
+    maps = {"old": "siemens-pac2200", "new": "siemens-pac2200-full"}
+    devices = {name: {"host": f"{name}.invalid", "unit": 1, "use": use} for name, use in maps.items()}
+    site = {"version": 1, "gateway": {"name": "gw1"}, "devices": devices}
+    (tmp_path / "gateway.yaml").write_text(json.dumps(site))
+    printed = CliRunner().invoke(plan, [str(tmp_path)], catch_exceptions=False).stdout
+    assert "map siemens-pac2200 of old: siemens-pac2200-full" in printed
+    assert printed.count("corrects or extends") == 1
