@@ -65,15 +65,18 @@ def test_configuration_without_the_driver_is_rejected(driver):
     assert re.search(rf"found no .*driver:? {driver}", done.stderr)
 
 
-@pytest.mark.parametrize("driver", ["bacnet", "logix", "mbus", "snmp", "text", "rtos"])
+@pytest.mark.parametrize("driver", ["bacnet", "logix", "mbus", "slmp", "snmp", "text", "rtos"])
 def test_port_in_use_is_an_error(tmp_path, driver, taken_port):
     arguments = ["--listen", f"127.0.0.1:{taken_port}"]
     if driver in CONFIGURED:
         ports = [free_port(), taken_port] if driver == "bacnet" else [taken_port, free_port()]
         write_sample(tmp_path, driver, lambda: ports.pop(0))
         arguments = [str(tmp_path)]
+    elif driver == "slmp":
+        arguments.append(str(ROOT / "drivers/slmp/sample.yaml"))
     done = gateway("simulate", driver, *arguments)
     assert done.returncode
+    assert "Traceback" not in done.stderr
     assert re.search(rf"{taken_port}.*in use", done.stderr)
 
 

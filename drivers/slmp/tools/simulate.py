@@ -48,10 +48,7 @@ class Simulation:
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        try:
-            server = await asyncio.start_server(self.controller.serve, self._listen.host, self._listen.port)
-        except OSError as error:
-            raise kit.LinkError(f"{self.name}: cannot listen on {self._listen}: {error.strerror}") from None
+        server = await asyncio.start_server(self.controller.serve, self._listen.host, self._listen.port)
         try:
             self.address = str(kit.HostPort(self._listen.host, server.sockets[0].getsockname()[1]))
             self.is_up = True

@@ -23,7 +23,7 @@ from gateway.config.site import LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
-from gateway.core.errors import ConfigError
+from gateway.core.errors import ConfigError, LinkError
 from gateway.kit.simulate.local_address import local_address
 from gateway.kit.simulate.screen import print_line
 from gateway.kit.simulate.simulated_server import Server, SimulatedValues
@@ -156,14 +156,20 @@ async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
     stop = asyncio.Event()
     on_stop_signal(stop.set)
     on_lines(lambda line: _execute(line, served, stop))
-    async with asyncio.TaskGroup() as group:
-        tasks = [
-            group.create_task(stations.values.run(stations.server, partial(_ready, stations)))
-            for stations in served
-        ]
-        await wait_at_most(for_s, stop)
-        for task in tasks:
-            task.cancel()
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [
+                group.create_task(stations.values.run(stations.server, partial(_ready, stations)))
+                for stations in served
+            ]
+            await wait_at_most(for_s, stop)
+            for task in tasks:
+                task.cancel()
+    except* OSError as errors:  # a server cannot listen
+        error: BaseException = errors
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        raise LinkError(str(error)) from None
     print_line(f"{sum(stations.server.requests for stations in served)} requests")
     return 0
 
