@@ -131,7 +131,7 @@ def _tag(cells: dict[str, str], series: Series) -> kit.DraftTag:
         at.point(series)
         found = f"{type_name or 'no type'} at {at}"
         if type_name is not None:
-            data_type = parse_type(type_name)
+            data_type = parse_type(unicodedata.normalize("NFKC", type_name))
         else:  # a comment
             data_type = BOOL if at.device.point_bits == 1 or at.bit is not None else DataType("INT")
         if expected := Variable(at, data_type).conflict():

@@ -52,7 +52,9 @@ def test_comments_are_named_by_address_and_the_type_of_a_word_is_marked_as_guess
         export(
             "Class|Label Name|Data Type|Constant|Device|Address|Comment", "VAR_GLOBAL|n|DINT||D4|%MD0.4|数"
         ),
-        export("クラス|ラベル名|データ型|割付け(デバイス/ラベル)|コメント", "VAR_GLOBAL|n|DINT|D4|数"),
+        export(
+            "クラス|ラベル名|データ型|割付け(デバイス/ラベル)|コメント", "VAR_GLOBAL|n|\uff24INT|\uff244|数"
+        ),
         export("类|标签名|数据类型|分配(软元件/标签)|注释", "VAR_GLOBAL|n|DINT|D4|数"),
         "Label Name;Data Type;Device;Comment\nn;Double Word [Signed];d4;数\n".encode("shift_jis"),
         pytest.param(
