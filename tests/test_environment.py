@@ -20,6 +20,7 @@ COMMANDS = re.compile(r"/(tools|cli|simulate|connection_test|explain|cases|dry_r
 DIRECT_WAYS = {
     r"\btime\.(time|monotonic|perf_counter|sleep)(_ns)?\b|datetime\.now\(|SystemClock\(": (
         "gateway/features/alarms/notifications/mail.py",  # SMTP blocks a thread, and is not simulated
+        "gateway/kit/messages/decoders.py",  # a thread that waits for a real process
     ),
     r"\bThread\(|ThreadPoolExecutor": (),
     r"RealFileSystem\(|sqlite3\.connect|import.*\bopen_database|statvfs|\"/proc/": (
@@ -33,6 +34,7 @@ DIRECT_WAYS = {
         "drivers/opcua/security/host_names.py",  # lists the network interfaces
         "gateway/aio/transport/tcp_socket.py",  # duplicates a connected socket
         "gateway/change/probes.py",  # blocks a thread, and is not simulated
+        "gateway/kit/function_host.py",  # the process of a plug-in file
         "gateway/runtime/systemd.py",  # only under systemd
     ),
 }

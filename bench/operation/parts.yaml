@@ -26,6 +26,8 @@ IEC 61850: {beside: MQTT, area: protection, adds: *publish}
 CAN with J1939: {beside: MQTT, area: generator, adds: *publish}
 OPC UA: {beside: MQTT, area: sterile-services, adds: *publish}
 S7: {beside: MQTT, area: medical-gases, adds: *publish}
+Mitsubishi: {beside: MQTT, area: kitchen, adds: *publish}
+M-Bus: {beside: MQTT, area: staff-flat, adds: *publish}
 RTOS board: {beside: MQTT, area: pharmacy, adds: *publish}
 MQTT devices:
   beside: MQTT

@@ -1,1 +1,1 @@
-"""Devices that the functions `read` and `write` of a plug-in file reach. Start with `driver.py`."""
+"""Devices that the functions `read` and `write` of a plug-in file reach. Start with `driver`."""

@@ -21,7 +21,8 @@ def test_parts_cover_every_driver_and_service(tmp_path):
     documents = site.section(DocumentsSpec)
     ends = (*site.links.values(), *documents.sources.values(), *documents.destinations.values())
     drivers = {path.parent.name for path in (costs.ROOT / "drivers").glob("*/plugin.py")}
-    assert drivers - {end.driver for end in ends} == set()
+    # A Python device costs what its function does: bench/pipeline/plugin_files.py measures the rest.
+    assert drivers - {end.driver for end in ends} == {"python"}
     assert {"modbus", "dicom"} < simulators_of(simulated_part(site)).keys()  # raises if one is missing
     compiled = compile_site(site)
     missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]

@@ -75,6 +75,7 @@ OTHER_WRITERS = {
     "belongs to a command, a backup or an installation": (
         "drivers/dnp3/tools/",
         "drivers/iec104/tools/",
+        "drivers/mbus/tools/",
         "drivers/modbus/tools/",
         "gateway/cli/",
         "gateway/cluster/certificates.py",

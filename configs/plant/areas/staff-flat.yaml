@@ -14,7 +14,7 @@ devices:
       flow-temperature: {at: flow-temperature}
   flat-1-water:
     link: meters
-    number: "08021382"        # without `address`, the meter is selected by its number
+    number: "18021382"        # without `address`, the meter is selected by its number
     description: Flat 1
     defaults: {scan: 2s}
     tags:

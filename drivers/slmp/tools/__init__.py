@@ -1,1 +1,1 @@
-"""The probe, the simulator and the import. A running gateway never imports them."""
+"""The probe, the simulator and the import. A running gateway never imports them. Start with `commands`."""

@@ -1,4 +1,4 @@
 """Calls the functions of plug-in files, each file in a process of its own.
 
-Start with `process.py`. The other end is `gateway.kit.function_host`.
+Start with `process`. The other end is `gateway.kit.function_host`.
 """

@@ -1,1 +1,1 @@
-"""Plug-in files: how a configuration names their functions (`names`), and what they declare."""
+"""Plug-in files: how a configuration names their functions, and what they declare. Start with `names`."""

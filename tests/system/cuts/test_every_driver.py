@@ -18,11 +18,11 @@ from tests.system.cuts.cut_rig import CONFIRMED, HTTP, command, interrupt, wait_
 from tests.system.waiting import ROOT, Background, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(300)]
-OVER_UDP = {"rtos", "bacnet", "bacnet-cov"}
+WITHOUT_TCP = {"rtos", "bacnet", "bacnet-cov", "python"}  # UDP; and a function of the user owns its socket
 WRITERS = [
     name
     for name, (_, folder, section) in SHIPPED.items()
-    if name not in OVER_UDP and "late-write" in applicable_laws(ROOT / folder / "quality.yaml", section)
+    if name not in WITHOUT_TCP and "late-write" in applicable_laws(ROOT / folder / "quality.yaml", section)
 ]
 LONGEST_TIMEOUT_S = 10  # of these drivers, by default
 LOGIX_WRITE = bytes.fromhex("c2000100")  # one SINT. The driver reads the tag's type before each write
