@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from drivers.dicom.index_queries import IndexQueries
 from drivers.dicom.matching import INDEXED, SERIES_DETAILS
+from drivers.dicom.missing_objects import IDENTITY, TABLES, MissingObjects
 from drivers.dicom.wire.names import is_name_match
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from gateway.core.contracts.document_transport import ArchivedDocument
@@ -28,7 +29,8 @@ class ObjectIndex:
         # Changes lost in a power cut are restored from the documents.
         self._database: Final = open_database(path, "".join(_tables()), survives_power_cuts=False)
         self._database.create_function("is_name_match", 2, is_name_match, deterministic=True)
-        self.queries: Final = IndexQueries(self._database)
+        self._missing: Final = MissingObjects(self._database)
+        self.queries: Final = IndexQueries(self._database, self._missing)
 
     def close(self) -> None:
         """Close the database."""
@@ -77,9 +79,10 @@ class ObjectIndex:
         """Store the `SERIES_DETAILS` of an indexed document."""
         self._insert("details", [document])
 
-    def skip(self, document: str) -> None:
+    def skip(self, document: str, fields: Mapping[str, str]) -> None:
         """Continue after a document that cannot be indexed, and remember it for `retry_skipped`."""
         with transaction(self._database) as database:
+            self._missing.add([[fields.get(name, "") for name in IDENTITY]])
             database.execute("INSERT INTO skipped VALUES (?, ?, ?)", (*_position(document), self.last()))
             database.execute("DELETE FROM read")
             database.execute("INSERT INTO read VALUES (?, ?)", _position(document))
@@ -103,13 +106,19 @@ class ObjectIndex:
         with transaction(self._database) as database:
             condition = "(epoch, number) < (?, ?)" if document else "1"
             position = _position(document) if document else ()
-            for table in ("objects", "details", "skipped"):
+            self._remove_objects(condition, position)
+            for table in ("details", "skipped"):
                 database.execute(f"DELETE FROM {table} WHERE {condition}", position)  # noqa: S608 - ours
 
     def remove(self, document: str) -> None:
         """Remove the entry of a deleted document."""
-        with transaction(self._database) as database:
-            database.execute("DELETE FROM objects WHERE (epoch, number) = (?, ?)", _position(document))
+        with transaction(self._database):
+            self._remove_objects("(epoch, number) = (?, ?)", _position(document))
+
+    def _remove_objects(self, condition: str, position: Sequence[int]) -> None:
+        rows = f"FROM objects WHERE {condition}"
+        self._missing.add(self._database.execute(f"SELECT {', '.join(IDENTITY)} {rows}", position))
+        self._database.execute(f"DELETE {rows}", position)
 
     def _insert(self, table: str, documents: Iterable[ArchivedDocument]) -> None:
         names = _COLUMNS[table]
@@ -128,6 +137,7 @@ def _tables() -> Iterator[str]:
         unique = "UNIQUE" if name == "SOPInstanceUID" else ""
         yield f'CREATE {unique} INDEX IF NOT EXISTS "by{name}" ON objects ("{name}");'
     yield "CREATE INDEX IF NOT EXISTS byDocument ON objects (epoch, number);"
+    yield TABLES
 
 
 def remove_index(path: Path) -> None:

@@ -5,6 +5,7 @@ Each object repeats the attributes of its series, study and patient, and the cop
 1. A study or series has every value that one of its objects has. It matches with all of its objects.
 2. An object without a patient ID or issuer has that of its study, if the study has only one.
 3. If a study names several patients, these rules apply to the objects of each patient separately.
+4. Studies without a patient ID belong to different patients.
 """
 
 from __future__ import annotations
@@ -33,15 +34,21 @@ from drivers.dicom.matching import (
     all_of,
     conditions_of,
     is_universal,
+    listed_values,
 )
+from drivers.dicom.missing_objects import MissingObjects
 
 MIXED_STUDY: Final = "the objects of a study have different patient IDs"  # fits into an ErrorComment
+SEVERAL_ISSUERS: Final = "the patient ID has several issuers: name one, or a study"
+OTHER_PATIENT: Final = "the stored objects have another patient ID or issuer"
+INCOMPLETE: Final = "some accepted objects have been deleted or are unreadable"
 PATIENT_COUNTS: Final = tuple(f"NumberOfPatientRelated{unit}" for unit in ("Studies", "Series", "Instances"))
 _DETAILS: Final = ", ".join(f"IFNULL({name}, '') AS {name}" for name in SERIES_DETAILS)
 _JOINED: Final = "objects LEFT JOIN details USING (epoch, number)"
 _OBJECTS: Final = f"(SELECT objects.rowid AS arrival, objects.*, {_DETAILS} FROM {_JOINED})"  # noqa: S608
 _SHARED: Final = (*OF_STUDY, *OF_SERIES, "SOPClassUID")  # usually equal in all objects of a series
-_PATIENT: Final = f"{PATIENT_ID}, {ISSUER}"
+_IDENTIFIERS: Final = (PATIENT_ID, ISSUER)
+_PATIENT: Final = ", ".join(_IDENTIFIERS)
 
 Entry: TypeAlias = Mapping[str, str]
 """The attributes of a match and of the levels above it, with their counts, by keyword."""
@@ -63,8 +70,9 @@ class Selection(NamedTuple):
     """The objects that a retrieval names."""
 
     objects: Sequence[Location]
-    withheld: Sequence[Location]  # in the same studies, but not of the requested patient
-    mixes_patients: bool  # `objects` has different patient IDs within one study
+    withheld: Sequence[Location]  # have the requested UIDs, but are not of the requested patient
+    missing: int  # the number of objects that were accepted, but cannot be sent
+    refusal: str  # why nothing may be sent, or empty
 
 
 class _Variant(NamedTuple):
@@ -83,8 +91,9 @@ class _Variant(NamedTuple):
 class IndexQueries:
     """Reads the query index. All methods block. Keys are those of `matching.KEYS`."""
 
-    def __init__(self, database: sqlite3.Connection) -> None:
+    def __init__(self, database: sqlite3.Connection, missing: MissingObjects) -> None:
         self._database: Final = database
+        self._missing: Final = missing
 
     def find(self, level: str, keys: Mapping[str, str]) -> Iterator[Entry]:
         """Yield one entry for each matching entity at a query level, by the arrival of its study."""
@@ -94,17 +103,16 @@ class IndexQueries:
             if level != "PATIENT":
                 seen.clear()
             for entry in self._matches_in(study, level, conditions):
-                entity = entry[UNIQUE_KEYS[level]], entry[ISSUER] if level == "PATIENT" else ""
+                entity = patient_key(entry) if level == "PATIENT" else entry[UNIQUE_KEYS[level]]
                 if entity not in seen:
                     seen.add(entity)
                     yield entry
 
-    def patient_counts(self, patient_id: str, issuer: str) -> Entry:
-        """Return the attributes of `PATIENT_COUNTS`."""
+    def patient_counts(self, patient_id: str, issuer: str, study: str = "") -> Entry:
+        """Return the attributes of `PATIENT_COUNTS` for a `patient_key`."""
+        scope = _studies_of(patient_id) if patient_id else _in_study(study)
         objects = [
-            location
-            for location, patient in self._owned_objects(_studies_of(patient_id))
-            if patient == (patient_id, issuer)
+            location for location, patient in self._owned_objects(scope) if patient == (patient_id, issuer)
         ]
         studies, series = {item.study for item in objects}, {(item.study, item.series) for item in objects}
         counts = len(studies), len(series), len(objects)
@@ -115,24 +123,44 @@ class IndexQueries:
 
         Only the issuer and the unique keys of `level` and above count, literally (PS3.4, C.4.2.1.4.1).
         """
-        names = [UNIQUE_KEYS[above] for above in list(UNIQUE_KEYS)[1 : list(UNIQUE_KEYS).index(level) + 1]]
-        uids = all_of(conditions_of({name: keys.get(name, "") for name in names}).values())
-        wanted = keys.get(PATIENT_ID, ""), keys.get(ISSUER, "")
-        is_any_patient = all(map(is_universal, wanted))
-        objects, others, patient_ids = list[Location](), list[Location](), defaultdict[str, set[str]](set)
-        scope = _studies_of(wanted[0]) if level == "PATIENT" else uids
-        for location, patient in self._objects(scope) if is_any_patient else self._owned_objects(scope):
-            if all(is_universal(key) or key == value for key, value in zip(wanted, patient, strict=True)):
-                objects.append(location)
-                patient_ids[location.study].add(patient[0])
-            elif level != "PATIENT":
-                others.append(location)
-        withheld = [location for location in others if location.study in patient_ids]
-        return Selection(objects, withheld, any(len(ids - {""}) > 1 for ids in patient_ids.values()))
+        patient_id, issuer = ("" if is_universal(keys.get(name, "")) else keys[name] for name in _IDENTIFIERS)
+        if level == "PATIENT":
+            return self._select_patient(patient_id, issuer)
+        names = list(UNIQUE_KEYS.values())[1 : list(UNIQUE_KEYS).index(level) + 1]
+        uids = {name: keys[name] for name in names if not is_universal(keys.get(name, ""))}
+        read = self._owned_objects if patient_id or issuer else self._objects
+        found, patients = (
+            list(read(all_of(conditions_of(uids).values()))),
+            defaultdict[str, set[_Patient]](set),
+        )
+        for location, patient in found:
+            patients[location.study].add(patient)
+        meant = {study: _meant((patient_id, issuer), named) for study, named in patients.items()}
+        objects = [location for location, patient in found if patient in meant[location.study]]
+        withheld = [location for location, patient in found if patient not in meant[location.study]]
+        missing = self._missing.count(
+            {name: listed_values(text) for name, text in uids.items()},
+            stored=(location.instance for location, _ in found),
+        )
+        refusal = MIXED_STUDY if any(map(_are_several, meant.values())) else ""
+        return Selection(objects, withheld, missing, OTHER_PATIENT if found and not objects else refusal)
 
     def mixes_patients(self, study: str) -> bool:
-        """Return whether the objects of a study have different patient IDs."""
-        return len({patient_id for patient_id, _ in self._patients_in(study)} - {""}) > 1
+        """Return whether the objects of a study have different patient IDs or issuers."""
+        return _are_several(self._patients_in(study))
+
+    def _select_patient(self, patient_id: str, issuer: str) -> Selection:
+        found = list(self._owned_objects(_studies_of(patient_id)))
+        issuers = {patient[1] for _, patient in found if patient[0] == patient_id}
+        if issuer and issuers and issuer not in issuers:
+            return Selection((), (), 0, OTHER_PATIENT)
+        if not issuer and len(issuers) > 1:
+            return Selection((), (), 0, SEVERAL_ISSUERS)
+        issuer = issuer or _only_value(issuers)
+        objects = [location for location, patient in found if patient == (patient_id, issuer)]
+        studies, stored = {item.study for item in objects}, (item.instance for item, _ in found)
+        missing = self._missing.count_of_patient(patient_id, issuer, studies=studies, stored=stored)
+        return Selection(objects, (), missing, "")
 
     def _rows(self, columns: Condition | str, where: Condition, rest: str = "") -> sqlite3.Cursor:
         sql, parameters = (columns, ()) if isinstance(columns, str) else columns
@@ -212,6 +240,23 @@ class IndexQueries:
             usable = {name: stored[STUDY_LISTS.get(name, name)] for name in is_usable if is_usable[name]}
             variants.append(_Variant(stored, usable, objects, first_match))
         return variants
+
+
+def patient_key(entry: Entry) -> tuple[str, str, str]:
+    """Return what identifies the patient of an entry: the ID and issuer and, without an ID, the study."""
+    return entry[PATIENT_ID], entry[ISSUER], "" if entry[PATIENT_ID] else entry[STUDY_UID]
+
+
+def _meant(wanted: _Patient, named: set[_Patient]) -> set[_Patient]:
+    """Return the patients of a study that a request means. What no object states contradicts nothing."""
+    for part, key in enumerate(wanted):
+        if key and any(patient[part] for patient in named):
+            named = {patient for patient in named if patient[part] == key}
+    return named
+
+
+def _are_several(patients: Collection[_Patient]) -> bool:
+    return any(len(set(values) - {""}) > 1 for values in zip(*patients, strict=True))
 
 
 def _matching_series(

@@ -190,7 +190,7 @@ class IndexUpdater:
         self._indexed += 1
 
     def _skip(self, index: ObjectIndex, document: ArchivedDocument, reason: str) -> None:
-        index.skip(document.id)
+        index.skip(document.id, document.fields)
         if not self._skipped.endswith(reason):
             fields = {"document": document.id, "reason": reason}
             _log.warning("cannot add a DICOM object to the query index", extra=fields)

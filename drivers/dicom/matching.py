@@ -31,8 +31,11 @@ KEYS: Final = (*INDEXED, *STUDY_LISTS)
 """The attributes that a query can match."""
 
 _NAMES: Final = ("PatientName", "ReferringPhysicianName")  # matched case-insensitively
-_PERIODS: Final = ("PatientBirthDate", "StudyDate", "StudyTime", "SeriesDate", "SeriesTime")
-_RANGE: Final = re.compile(r"(\d{0,14}(?:\.\d+)?)-(\d{0,14}(?:\.\d+)?)")
+_DATES: Final = ("PatientBirthDate", "StudyDate", "SeriesDate")
+_TIMES: Final = ("StudyTime", "SeriesTime")
+_NUMBERS: Final = ("SeriesNumber", "InstanceNumber")
+_INTEGER: Final = re.compile(r" *[+-]?[0-9]+ *")
+_RANGE: Final = re.compile(r"(\d{0,14}(?:\.\d+)?)(?:-(\d{0,14}(?:\.\d+)?))?")
 
 
 class Condition(NamedTuple):
@@ -59,17 +62,29 @@ def conditions_of(keys: Mapping[str, str]) -> dict[str, Condition]:
     return {name: _condition(name, text) for name, text in keys.items() if not is_universal(text)}
 
 
+def listed_values(text: str) -> list[str]:
+    """Return the values of a key that may have several."""
+    return [item.strip() for item in text.split("\\")]
+
+
 def _condition(name: str, text: str) -> Condition:
     assert name in KEYS
     attribute = STUDY_LISTS.get(name, name)
-    column, several = f'"{attribute}"', tuple(item.strip() for item in text.split("\\"))
+    column, several = f'"{attribute}"', tuple(listed_values(text))
     if attribute.endswith("UID"):
         return Condition(f"{column} IN ({', '.join('?' * len(several))})", several)
     if name in STUDY_LISTS:
         return Condition(" OR ".join([f"{column} GLOB ?"] * len(several)), tuple(map(_glob, several)))
-    if name in _PERIODS and (period := _RANGE.fullmatch(text)):
-        first, last = period.groups()  # `~` sorts after digits, so that 2359 covers that whole minute
-        return Condition(f"{column} <> '' AND {column} BETWEEN ? AND ?", (first, f"{last}~"))
+    if name in _DATES + _TIMES and (period := _RANGE.fullmatch(text.replace(":", ""))):
+        first, last = period.groups(default=period[1])
+        value = column
+        if name in _TIMES:  # 10:15 and 1015 are 101500.000000
+            digits = f"REPLACE({column}, ':', '')"
+            value = f"{digits} || SUBSTR('000000.000000', LENGTH({digits}) + 1)"
+        # `~` sorts after digits, so that 2359 covers that whole minute
+        return Condition(f"{column} <> '' AND {value} BETWEEN ? AND ?", (first, f"{last}~"))
+    if name in _NUMBERS and _INTEGER.fullmatch(text):
+        return Condition(f"{column} GLOB '*[0-9]' AND CAST({column} AS REAL) = CAST(? AS REAL)", (text,))
     if name in _NAMES:
         return Condition(f"is_name_match(?, {column})", (text,))
     if "*" in text or "?" in text:

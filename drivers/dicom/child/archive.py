@@ -20,8 +20,8 @@ from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.retrieval import MoveDestination, RefusalError, Retrieval, StoredObjects
 from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.index_queries import MIXED_STUDY, PATIENT_COUNTS, IndexQueries, Selection
-from drivers.dicom.matching import ISSUER, KEYS, PATIENT_ID, UNIQUE_KEYS, is_universal
+from drivers.dicom.index_queries import PATIENT_COUNTS, IndexQueries, Selection, patient_key
+from drivers.dicom.matching import ISSUER, KEYS, UNIQUE_KEYS, is_universal
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import (
     CANCELLED,
@@ -42,6 +42,7 @@ from gateway.core.errors import StorageError
 FIND: Final = (PATIENT_ROOT_FIND, STUDY_ROOT_FIND)
 MOVE: Final = (PATIENT_ROOT_MOVE, STUDY_ROOT_MOVE)
 GET: Final = (PATIENT_ROOT_GET, STUDY_ROOT_GET)
+_ONLINE: Final = {"InstanceAvailability": "ONLINE"}
 # PS3.4, tables C.4-2 and C.4-3
 _UNABLE_TO_MATCH, _DESTINATION_UNKNOWN, _UNABLE_TO_PROCESS = 0xA701, 0xA801, 0xC000
 
@@ -82,7 +83,7 @@ class Archive:
         self._channel.notify(
             {"tell": "search", "by": str(caller_of(event)), "places": [*filter(keys.get, keys)]}
         )
-        status = PENDING_WITH_UNSUPPORTED_KEYS if _has_unsupported_key(query) else PENDING
+        requested, has_ignored_condition = _requested(query), _has_unsupported_key(query)
         has_patient_counts = any(name in query for name in PATIENT_COUNTS)
         try:
             with self._open_index(OUT_OF_RESOURCES) as index:
@@ -91,8 +92,10 @@ class Archive:
                     if event.is_cancelled:
                         yield CANCELLED, None
                         return
-                    counts = patient_counts(entry[PATIENT_ID], entry[ISSUER]) if has_patient_counts else {}
-                    yield status, _find_response(query, {**entry, **counts}, self._title)
+                    counts = patient_counts(*patient_key(entry)) if has_patient_counts else {}
+                    response = _find_response(query, {**entry, **counts, **_ONLINE}, self._title)
+                    is_whole = not has_ignored_condition and all(tag in response for tag in requested)
+                    yield PENDING if is_whole else PENDING_WITH_UNSUPPORTED_KEYS, response
         except RefusalError as refusal:
             failure = Dataset()
             failure.Status, failure.ErrorComment = refusal.status, refusal.comment
@@ -144,11 +147,11 @@ class Archive:
             raise RefusalError(DOES_NOT_MATCH_CLASS, f"the request has no {UNIQUE_KEYS[level]}")
         with self._open_index(_UNABLE_TO_MATCH) as index:
             selection = index.select(level, keys)
-        if selection.mixes_patients:
-            raise RefusalError(_UNABLE_TO_PROCESS, MIXED_STUDY)
         texts = (keys.get(name, "") for name in (*UNIQUE_KEYS.values(), ISSUER))
         if not selection.objects and any({"*", "?"} & {*text} for text in texts if not is_universal(text)):
             raise RefusalError(DOES_NOT_MATCH_CLASS, "a retrieval cannot have wildcards")
+        if selection.refusal:
+            raise RefusalError(_UNABLE_TO_PROCESS, selection.refusal)
         return selection
 
 
@@ -171,6 +174,15 @@ def _keys(query: Dataset) -> dict[str, str]:
     return {name: "\\".join(_texts(query[name].value)) for name in KEYS if name in query}
 
 
+def _requested(query: Dataset) -> list[int]:
+    """Return the tags of the attributes that a query asks for."""
+    return [element.tag for element in query if _is_key(element)]
+
+
+def _is_key(element: DataElement) -> bool:
+    return element.tag.element != 0 and not element.tag.is_private_creator
+
+
 def _has_unsupported_key(query: Dataset) -> bool:
     """Return whether a query has a condition that the index cannot apply (PS3.4, C.2.2.1.3)."""
     supported = {*KEYS, "QueryRetrieveLevel", "SpecificCharacterSet"}
@@ -180,8 +192,7 @@ def _has_unsupported_key(query: Dataset) -> bool:
 def _is_condition(element: DataElement) -> bool:
     if element.VR == "SQ":
         return any(_is_condition(nested) for item in element.value for nested in item)
-    is_key = element.tag.element != 0 and not element.tag.is_private_creator
-    return is_key and not element.is_empty and bool(str(element.value).strip("*"))
+    return _is_key(element) and not element.is_empty and bool(str(element.value).strip("*"))
 
 
 def _texts(value: Any) -> list[str]:

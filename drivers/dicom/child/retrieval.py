@@ -28,7 +28,7 @@ from drivers.dicom.child.decompressor import DecoderEndedError, DecompressionErr
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, UNCOMPRESSED, Context, choose_syntax, proposals
 from drivers.dicom.child.storing import read_outgoing
 from drivers.dicom.child.waiting import WaitingSocket
-from drivers.dicom.index_queries import MIXED_STUDY, Location, Selection
+from drivers.dicom.index_queries import INCOMPLETE, MIXED_STUDY, Location, Selection
 from drivers.dicom.wire.parser import DEFLATED
 from drivers.dicom.wire.terms import CANCELLED, PENDING, SUCCESS, VERIFICATION, is_accepted
 from gateway.aio.tls import TlsFileError
@@ -121,6 +121,7 @@ class Retrieval:
         self._completed = 0
         self._warnings = 0
         self._failed: Final[list[str]] = []  # SOP Instance UIDs
+        self._missing = 0  # further failed objects, whose UIDs are unknown
         self._reason = ""  # of the first failure, or else the first warning
 
     def refuse(self, refusal: RefusalError) -> None:
@@ -133,7 +134,8 @@ class Retrieval:
         objects, total = selection.objects, len(selection.objects) + len(selection.withheld)
         if total > OBJECTS_MAX:
             raise RefusalError(_UNABLE_TO_SEND, f"more than {OBJECTS_MAX:,} objects: retrieve them in parts")
-        self._total = total
+        self._missing = selection.missing
+        self._total, self._reason = total + self._missing, INCOMPLETE if self._missing else ""
         self._fail(selection.withheld, MIXED_STUDY)
         if destination is None or not objects:
             is_cancelled = self._send_all(self._event.assoc, objects)
@@ -146,8 +148,8 @@ class Retrieval:
         if is_cancelled:
             self._reason = self._reason or "the caller has cancelled it or disconnected"
             self._finish(CANCELLED)
-        elif self._failed or self._warnings:
-            self._finish(_UNABLE_TO_SEND if len(self._failed) == total else _PARTLY_SENT, self._reason)
+        elif self._completed < self._total:
+            self._finish(_PARTLY_SENT if self._completed or self._warnings else _UNABLE_TO_SEND, self._reason)
         else:
             self._finish(SUCCESS)
 
@@ -222,7 +224,7 @@ class Retrieval:
 
     @property
     def _done(self) -> int:
-        return self._completed + self._warnings + len(self._failed)
+        return self._completed + self._warnings + len(self._failed) + self._missing
 
     def _fail(self, objects: Sequence[Location], reason: str) -> None:
         if objects and not self._failed:
@@ -242,7 +244,7 @@ class Retrieval:
         response.AffectedSOPClassUID, response.Status = request.AffectedSOPClassUID, status
         response.NumberOfCompletedSuboperations = self._completed
         response.NumberOfWarningSuboperations = self._warnings
-        response.NumberOfFailedSuboperations = len(self._failed)
+        response.NumberOfFailedSuboperations = min(len(self._failed) + self._missing, OBJECTS_MAX)
         if status in {PENDING, CANCELLED}:
             response.NumberOfRemainingSuboperations = self._total - self._done
         if comment:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
@@ -12,13 +13,13 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.dicom.child.channel import Message
-from drivers.dicom.index_queries import MIXED_STUDY
+from drivers.dicom.index_queries import INCOMPLETE
 from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicom.wire.parser import BIG_ENDIAN, DEFLATED, IMPLICIT
 from drivers.dicomweb.identity import UID, resource_url
 from drivers.dicomweb.jobs import Jobs
 from drivers.dicomweb.scratch import Scratch, file_chunks
-from drivers.dicomweb.server.exchange import Exchange
+from drivers.dicomweb.server.exchange import Exchange, warning_field
 from drivers.dicomweb.server.holdings import Holdings
 from drivers.dicomweb.wire import media
 from drivers.dicomweb.wire.multipart import PART_TAIL, closing_delimiter, part_head
@@ -41,6 +42,18 @@ class _Object(NamedTuple):
     uids: Sequence[str]  # of the study, series and instance
 
 
+@dataclass
+class _Found:
+    """The objects at a URL."""
+
+    objects: Sequence[_Object]
+    is_partial: bool  # others were accepted, but cannot be sent
+
+    @property
+    def warnings(self) -> list[_Field]:
+        return [warning_field(INCOMPLETE)] if self.is_partial else []
+
+
 class _UnreadableError(RequestError):
     """An object cannot be parsed or converted."""
 
@@ -54,10 +67,15 @@ class _Parts:
     """Writes a response. It begins with its first part, so that earlier errors still get their status."""
 
     def __init__(
-        self, exchange: Exchange, scratch: Scratch, *, is_multipart: bool, range_field: _Field | None = None
+        self,
+        exchange: Exchange,
+        scratch: Scratch,
+        *,
+        is_multipart: bool,
+        omissions: Callable[[], list[_Field]],
     ) -> None:
-        """`range_field` is the Content-Range of a response that has only a part of its value."""
-        self._range_fields: Final = [] if range_field is None else [range_field]
+        """`omissions` returns the Content-Range or Warning of a partial response."""
+        self._omissions: Final = omissions
         self._exchange: Final = exchange
         self._stream: Final = exchange.stream
         self._scratch: Final = scratch
@@ -68,8 +86,8 @@ class _Parts:
         content_type = media_type + (f"; transfer-syntax={syntax}" if UID.fullmatch(syntax) else "")
         if stream.can_respond:
             outer = f'{media.MULTIPART}; type="{media_type}"; boundary={boundary}'
-            fields = [("Content-Type", outer if boundary else content_type), *self._range_fields]
-            await stream.start_response(206 if self._range_fields else 200, fields)
+            fields = [("Content-Type", outer if boundary else content_type), *self._omissions()]
+            await stream.start_response(206 if self._omissions() else 200, fields)
         await stream.write(part_head(boundary, content_type, location) if boundary else b"")
         await self._exchange.send(self._scratch.read(chunks))
         await stream.write(PART_TAIL if boundary else b"")
@@ -95,12 +113,13 @@ class Retrieve:
 
     async def instances(self, exchange: Exchange) -> None:
         """Respond with the objects of a study or series, or with one object."""
-        objects = await self._find(exchange)
-        forms = {syntax: _instance_form(exchange, syntax) for syntax in {item.syntax for item in objects}}
-        parts = _Parts(
-            exchange, self._scratch, is_multipart=any(form.is_multipart for form in forms.values())
-        )
-        async for item, content in self._disclose(exchange, objects, "instances"):
+        found = await self._find(exchange)
+        forms = {
+            syntax: _instance_form(exchange, syntax) for syntax in {item.syntax for item in found.objects}
+        }
+        is_multipart = any(form.is_multipart for form in forms.values())
+        parts = _Parts(exchange, self._scratch, is_multipart=is_multipart, omissions=lambda: found.warnings)
+        async for item, content in self._disclose(exchange, found, "instances"):
             syntax = forms[item.syntax].syntax
             if syntax == item.syntax:
                 await parts.add(media.DICOM, syntax, item.url, content.chunks())
@@ -119,8 +138,8 @@ class Retrieve:
         """Respond with all attributes of the objects. Long values are replaced by their URLs."""
         if not media.accepts_json(exchange.accept):
             raise RequestError(406, f"found another Accept, expected {media.JSON}")
-        stream = exchange.stream
-        async for item, content in self._disclose(exchange, await self._find(exchange), "metadata"):
+        stream, found = exchange.stream, await self._find(exchange)
+        async for item, content in self._disclose(exchange, found, "metadata"):
             async with contextlib.AsyncExitStack() as stack:
                 job = self._prepared(item, content, {"job": "metadata", "url": item.url})
                 try:
@@ -132,7 +151,8 @@ class Retrieve:
                     chunks = iter([_failure_metadata(item)])
                 separator = b"[" if stream.can_respond else b","
                 if stream.can_respond:
-                    await stream.start_response(200, [("Content-Type", media.JSON)])
+                    fields = [("Content-Type", media.JSON), *found.warnings]
+                    await stream.start_response(206 if found.is_partial else 200, fields)
                 await stream.write(separator)
                 await exchange.send(self._scratch.read(chunks))
         if stream.can_respond:
@@ -160,7 +180,8 @@ class Retrieve:
                 if (form := media.select(ranges, media_type, [syntax], syntax)) is None:
                     raise _not_acceptable(media_type, syntax)
                 values, field = _requested_part(exchange, values) if job["job"] == "bulk" else (values, None)
-                parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart, range_field=field)
+                omissions = partial(list, [field] if field else [])
+                parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart, omissions=omissions)
                 for index, spans in enumerate(values):
                     location = f"{item.url}/frames/{job['frames'][index]}" if "frames" in job else ""
                     await parts.add(media_type, syntax, location, file_chunks(path, spans))
@@ -168,22 +189,23 @@ class Retrieve:
                 return
         raise RequestError(404, _NOT_FOUND)
 
-    async def _find(self, exchange: Exchange) -> Sequence[_Object]:
+    async def _find(self, exchange: Exchange) -> _Found:
         selection = await self._holdings.query(lambda index: index.queries.select("IMAGE", exchange.uids))
-        if selection.mixes_patients:
+        if selection.refusal:
             raise RequestError(
-                409, f"{MIXED_STUDY}: have the sender resend the others, or retrieve single instances"
+                409, f"{selection.refusal}: have the sender resend the others, or retrieve single instances"
             )
-        return [
+        objects = [
             _Object(document, syntax, resource_url(exchange.base_url, *uids), uids)
             for document, _, syntax, *uids in selection.objects
         ]
+        return _Found(objects, is_partial=bool(selection.missing))
 
     async def _disclose(
-        self, exchange: Exchange, objects: Sequence[_Object], subject: str
+        self, exchange: Exchange, found: _Found, subject: str
     ) -> AsyncIterator[tuple[_Object, ArchivedContent]]:
         """Yield the objects that are still stored, once the audit log has them."""
-        holdings = self._holdings
+        holdings, objects = self._holdings, found.objects
 
         def locate(batch: Sequence[_Object]) -> list[ArchivedContent | None]:
             return [holdings.archive.locate(item.document, by=exchange.by) for item in batch]
@@ -195,6 +217,9 @@ class Retrieve:
             for item, content in zip(batch, contents, strict=True):
                 if content is None:
                     await holdings.updater.remove(item.document)
+                    if not found.is_partial and not exchange.stream.can_respond:
+                        raise RequestError(410, INCOMPLETE)  # breaks off a response that began as complete
+                    found.is_partial = True
                 else:
                     yield item, content
 

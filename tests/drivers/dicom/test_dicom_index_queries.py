@@ -9,8 +9,10 @@ from itertools import islice
 import pytest
 
 from drivers.dicom.index import ObjectIndex
+from drivers.dicom.index_queries import MIXED_STUDY, OTHER_PATIENT, SEVERAL_ISSUERS, patient_key
 from gateway.core.contracts.document_transport import ArchivedDocument
 from tests.drivers.dicom.generated_archive import UNIQUE, archive, expected, is_match, patient_of, queries
+from tests.support.declared_limits import reaches
 from tests.support.seeds import seeds
 
 
@@ -81,3 +83,91 @@ def test_a_study_shows_its_first_values_and_a_series_its_own(index_of):
 
     assert shown("STUDY") == [values[1]]
     assert shown("SERIES") == [("CT Head", ""), *values[1:]]
+
+
+@seeds(3, of=100)
+def test_a_retrieval_counts_every_accepted_object_that_it_cannot_send(tmp_path, seed):
+    chance = random.Random(seed)
+    objects = archive(chance)
+    chance.shuffle(objects)
+    log = [*objects, *chance.sample(objects, 8)]  # some are resent
+    with closing(ObjectIndex(tmp_path / "index")) as index:
+        for number, fields in enumerate(log):
+            index.add([ArchivedDocument(id=f"1/{number}", fields=fields)])
+            if number in {len(objects) - 1, len(log) - 3}:
+                index.remove_before(f"1/{chance.randint(1, number)}")
+    with closing(ObjectIndex(tmp_path / "index")) as index:
+        for level, unique in UNIQUE.items():
+            for key in {item[unique] for item in objects} - {""}:
+                accepted = expected("IMAGE", {unique: key}, objects)
+                selection = index.queries.select(level, {unique: key})
+                sent = {location.instance for location in selection.objects}
+                assert sent <= accepted
+                assert selection.missing == len(accepted - sent), (level, key)
+
+
+def identified(number, patient_id, issuer, study=""):
+    uids = {"StudyInstanceUID": study or str(number), "SeriesInstanceUID": str(number)}
+    return {**uids, "SOPInstanceUID": f"{number}.1", "PatientID": patient_id, "IssuerOfPatientID": issuer}
+
+
+@reaches("drivers.dicom.missing_objects.OBJECTS_MAX")
+def test_an_old_series_stays_incomplete_with_one_record(tmp_path, monkeypatch):
+    monkeypatch.setattr("drivers.dicom.missing_objects.OBJECTS_MAX", 4)
+    with closing(ObjectIndex(tmp_path / "index")) as index:
+        for number in range(12):
+            fields = identified(number // 4, "X", "") | {"SOPInstanceUID": f"9.{number}"}
+            index.add([ArchivedDocument(id=f"1/{number}", fields=fields)])
+            index.remove_before("")
+        index.skip("1/12", {"StudyInstanceUID": "3", "SOPInstanceUID": "9.12"})
+        missing = [index.queries.select("STUDY", {"StudyInstanceUID": uid}).missing for uid in "01234"]
+    assert missing == [1, 1, 3, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("study", "patient_id", "issuer", "result"),
+    [
+        ("1", "P", "H1", (1, 0)),
+        ("1", "Q", "", OTHER_PATIENT),
+        ("2", "X", "H2", OTHER_PATIENT),
+        ("4", "P", "H1", (1, 0)),
+        ("1\\2", "P", "", (1, 1)),
+        ("1\\2", "", "", (2, 0)),
+        ("6", "", "", MIXED_STUDY),
+        ("6", "Y", "", MIXED_STUDY),
+        ("6", "Y", "H2", (1, 1)),
+        ("", "X", "", SEVERAL_ISSUERS),
+        ("", "X", "H2", (1, 0)),
+        ("", "P", "H1", OTHER_PATIENT),
+        ("", "UNKNOWN", "H1", (0, 0)),
+    ],
+)
+def test_a_retrieval_never_mixes_patients_or_hides_a_contradiction(
+    index_of, study, patient_id, issuer, result
+):
+    patients = [("P", ""), ("X", "H1"), ("X", "H2"), ("", ""), ("", ""), ("Y", "H1"), ("Y", "H2", "6")]
+    index = index_of(identified(number, *patient) for number, patient in enumerate(patients, 1))
+    keys = {"StudyInstanceUID": study, "PatientID": patient_id, "IssuerOfPatientID": issuer}
+    selection = index.select("STUDY" if study else "PATIENT", keys)
+    assert (selection.refusal or (len(selection.objects), len(selection.withheld))) == result
+
+
+def test_studies_without_a_patient_id_are_different_patients(index_of):
+    index = index_of([identified(1, "", ""), identified(2, "", ""), identified(3, "", "", study="2")])
+    counts = [index.patient_counts(*patient_key(entry)) for entry in index.find("PATIENT", {})]
+    assert [count["NumberOfPatientRelatedInstances"] for count in counts] == ["1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "key", "matching", "others"),
+    [
+        ("StudyTime", "1015", ["1015", "101500", "101559.9", "10:15:30"], ["", "10", "1016", "101459.9"]),
+        ("StudyTime", "101500.0", ["1015", "101500", "101500.05"], ["101500.1", "101501"]),
+        ("SeriesTime", "100000-1015", ["10", "1000", "101559"], ["", "0959", "1016"]),
+        ("InstanceNumber", "7", ["7", "007", "+7"], ["", "70", "-7", "7x"]),
+        ("SeriesNumber", "00", ["0"], ["", "x", "1"]),
+    ],
+)
+def test_times_and_numbers_match_by_value(index_of, name, key, matching, others):
+    index = index_of(identified(n, "X", "") | {name: value} for n, value in enumerate(matching + others))
+    assert [entry[name] for entry in index.find("IMAGE", {name: key})] == matching

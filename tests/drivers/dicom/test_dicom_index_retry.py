@@ -55,7 +55,7 @@ def test_skipped_object_degrades_index_across_restarts_until_indexed(tmp_path: P
 
 def test_skipped_object_is_removed_when_it_expires(tmp_path: Path) -> None:
     with closing(ObjectIndex(tmp_path / "index")) as index:
-        index.skip("1/2")
+        index.skip("1/2", {})
         index.remove_before("1/2")
         assert index.has_skipped()
         index.remove_before("1/3")

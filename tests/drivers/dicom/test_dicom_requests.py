@@ -21,6 +21,7 @@ from pydicom.uid import (
 )
 from pynetdicom import AE, _config, build_role, evt
 
+from drivers.dicom.index import ObjectIndex
 from drivers.dicom.tools.search import search_peer
 from drivers.dicom.wire.terms import (
     PROCEDURE_STEP,
@@ -156,7 +157,9 @@ def test_queries_find_the_object_and_flag_ignored_conditions(site):
     for keys, status in [
         ({"Manufacturer": "Other"}, 0xFF01),
         ({"ProcedureCodeSequence": [data_set(CodeValue="X")]}, 0xFF01),
-        ({"Manufacturer": "*", "ProcedureCodeSequence": [data_set(CodeValue="")]}, 0xFF00),
+        ({"Manufacturer": "*", "ProcedureCodeSequence": [data_set(CodeValue="")]}, 0xFF01),
+        ({"Rows": None}, 0xFF01),
+        ({"RetrieveAETitle": "", "InstanceAvailability": ""}, 0xFF00),
         ({"NumberOfStudyRelatedSeries": None, "SpecificCharacterSet": "ISO_IR 100"}, 0xFF00),
     ]:
         assert find(site, StudyInstanceUID="1.3", **keys) == [status]
@@ -242,6 +245,7 @@ def test_a_study_with_two_patient_ids_is_moved_only_for_one_of_them_and_not_with
             0xA900,
             "0 of 0 objects sent: the request has no StudyInstanceUID",
         ),
+        ("OFF", {"PatientID": "8"}, 0xC000, "0 of 0 objects sent: the stored objects have another patient"),
         ("OFF", {"PatientID": "VIP*"}, 0xA900, "0 of 0 objects sent: a retrieval cannot have wildcards"),
     ],
 )
@@ -251,6 +255,24 @@ def test_a_failed_move_names_its_cause(site, to, keys, status, reason):
     assert retrieve(site, to, **{"StudyInstanceUID": "1.11", **keys})[0].Status == status
     record = outcome(site, f"status {status:04X}, {reason}")
     assert (record["destination"], record["outcome"]) == (to, "failed")
+
+
+def test_a_partly_deleted_study_is_not_moved_with_success_until_it_is_resent(site):
+    def move():
+        status, _ = retrieve(site, StudyInstanceUID="1.15")
+        return status.Status, status.NumberOfCompletedSuboperations, status.NumberOfFailedSuboperations
+
+    store_files(site, *(files := study("1.15", {}, {})))
+    assert move() == (0, 2, 0)
+    with contextlib.closing(ObjectIndex(site.gateway.state / f"dicom/{site.ports['all']}.index")) as index:
+        first, second = index.queries.select("STUDY", {"StudyInstanceUID": "1.15"}).objects
+        index.remove(first.document)
+        assert move() == (0xB000, 1, 1)
+        outcome(site, "status B000, 1 of 2 objects sent: some accepted objects have been deleted")
+        index.remove(second.document)
+        assert move() == (0xA702, 0, 2)
+    store_files(site, *(data.replace(b"VIP7", b"VIP8") for data in files))
+    assert move() == (0, 2, 0)
 
 
 def test_an_object_that_the_receiver_rejects_does_not_stop_the_others(site):

@@ -125,6 +125,24 @@ def test_counts_and_sizes(serve, monkeypatch) -> None:
     serve(scenario)
 
 
+def test_partly_deleted_study_is_partial_content(serve, monkeypatch) -> None:
+    fields = {
+        "StudyInstanceUID": "1.1",
+        "SeriesInstanceUID": "1.1",
+        "TransferSyntaxUID": "1.2.840.10008.1.2.1",
+    }
+    stored = [ArchivedDocument(id=f"1/{n}", fields={**fields, "SOPInstanceUID": f"1.{n}"}) for n in (3, 4)]
+    monkeypatch.setattr(Intake, "read_archive", lambda _self, *, after: iter(() if after else stored))
+
+    async def scenario(served) -> None:
+        for _ in ("the index still has the object", "it has not"):
+            reader, _writer = await served.open("GET /studies/1.1")
+            head = (await reader.readuntil(b"\r\n\r\n")).decode()
+            assert re.match(r"HTTP/1.1 206 .*Warning: .*have been deleted", head, re.DOTALL)
+
+    serve(scenario)
+
+
 def test_expired_object_is_not_found_and_leaves_the_index(serve) -> None:
     async def scenario(served) -> None:
         port = served.server.listener.bound[1]  # which the Host field of some clients lacks
