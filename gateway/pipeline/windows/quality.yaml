@@ -102,6 +102,12 @@ counters:
     risk: lost
     when: "While an input is bad, the bound with which a calculated tag raises its alarm is a gap for an expression within a window, as in `hours(hottest > 200)`. The window's own alarm can then be missing."
     remedy: "Use `usable` in the calculated tag, or put the alarm on it."
+  a count of an expression includes every older event:
+    status: todo
+    kind: defect
+    risk: wrong
+    when: "A window with `late` can miss an event that arrives after a newer one, if its argument is an expression, as in `count(load * 2)`. The result is not marked."
+    remedy: "Give the window the tag itself, as in `count(load)`."
   a tag with prev knows of that outage: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_tag_with_prev_alarms_after_an_outage_only_with_proof]}
   an average, count or latch with prev keeps no estimate: {status: done, proof: [tests/pipeline/windows/test_estimates_in_prev.py]}
   a meter whose first reading is a wrong 0 is recognised:
