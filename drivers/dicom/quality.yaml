@@ -29,7 +29,7 @@ as a server:
     risk: wrong
     when: "When a visit moves to another patient, worklist entries without a visit or account number stay with the former patient. The move is dead-lettered, and so is an A43 to another number."
     remedy: "Cancel these orders, send them again for the right patient, and retry the move. Send A40, A44 or A45 instead of A43."
-  authorities in worklist entries of earlier releases: {status: todo, kind: defect, why: "worklist entries from 0.2.0 or earlier lack OIDs, and can match another patient with the same number (docs/operate/upgrading-earlier.md)"}
+  authorities in worklist entries of earlier releases: {status: todo, kind: defect, why: "worklist entries from 0.2.0 or earlier lack OIDs, and can match another patient with the same number (docs/operate/upgrading.md)"}
   worklist procedures that differ only in their study: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_model.py]}
   pending commitment requests across a restart: {status: todo, kind: defect, why: "pending storage commitment requests get no report after a restart, or after a reload that changes the source"}
   commitment to a resent object that the archive rejects as a duplicate: {status: todo, kind: defect, why: "if an archive rejects a resent object because it already has it, the modality gets a failure report"}

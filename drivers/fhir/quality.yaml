@@ -204,7 +204,7 @@ client: # destinations and `gateway probe fhir`
     when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if 0.3.0 or earlier stored the first, or if they have the same `OBR-7` and a program posts them from a directory or broker."
     remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
   "versions, series, cancellations and merges in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py, tests/system/hospital/test_results_at_hapi.py]}
-  duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading-earlier.md"}
+  duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading.md"}
   linking and unlinking patients (A24, A37): {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
   undoing a merge:
     status: exempt
@@ -287,7 +287,7 @@ client: # destinations and `gateway probe fhir`
     risk: wrong
     when: "A new order with `OBR-18` updates an open one that has the same numbers and service but no `OBR-18`, even if it was meant as a second procedure."
     remedy: "Have the sender give each procedure its own filler number."
-  every correction of a result that 0.2.0 sent finds its original: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0; see docs/operate/upgrading-earlier.md"}
+  every correction of a result that 0.2.0 sent finds its original: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0; see docs/operate/upgrading.md"}
 
 server: # sources
   access requires TLS and a token from the issuer whose scopes name the resource types: {status: done, proof: &server [tests/drivers/fhir/server/test_fhir_server.py]}

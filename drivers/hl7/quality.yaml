@@ -134,8 +134,8 @@ stored documents:
   "`retry` sends current dead letters after retention has deleted the documents after them": {status: done, proof: *index}
   delivered documents expire behind a required destination's queue: {status: todo, kind: defect, why: "only optional queues and dead letters are moved; health warns, and the disk can fill up"}
   the deletion of a dead letter survives a restart on a disk that stays full: {status: todo, kind: defect, why: "the command warns of it, and the document is only listed again; see docs/hospitals/documents.md"}
-  a dead letter that 0.3.0 rewrote after its replay was queued is cleared: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading-earlier.md"}
-  an upgrade keeps a dead letter without a control ID if an equal message followed it: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading-earlier.md"}
+  a dead letter that 0.3.0 rewrote after its replay was queued is cleared: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading.md"}
+  an upgrade keeps a dead letter without a control ID if an equal message followed it: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0; see docs/operate/upgrading.md"}
   the search index is not read again at each start: {status: todo, kind: defect, why: "it is while a stored name has bytes that are invalid in its declared character set"}
   every duplicate is detected:
     status: todo

@@ -94,7 +94,7 @@ design. An *untested* case may work correctly. Duplicates count as wrong data.
 Other pages list [sizes and timeouts](limits.md), [unsupported features](../start/unsupported.md),
 [the peers that were tested](protocols.md) and
 [the defects of upgrades from 0.3.0 or
-earlier](../operate/upgrading-earlier.md#known-limits-of-these-upgrades).
+earlier](../operate/upgrading.md#known-limits-of-these-upgrades).
 """
 
 

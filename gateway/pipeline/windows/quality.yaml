@@ -179,7 +179,7 @@ counters:
     status: todo
     kind: defect
     why: "they start again, and are partial unless the history can convert their values"
-  a scale or host that changes together with the upgrade from 0.3.0 is detected: {status: todo, kind: defect, why: "only the tag addresses and units of its spans can be compared; see docs/operate/upgrading-earlier.md"}
+  a scale or host that changes together with the upgrade from 0.3.0 is detected: {status: todo, kind: defect, why: "only the tag addresses and units of its spans can be compared; see docs/operate/upgrading.md"}
   a plug-in's own keys of a tag count as a change: {status: done, proof: [tests/pipeline/windows/test_input_origins.py::test_any_key_of_a_plugin_is_part_of_its_scaling]}
   a plug-in's own keys of a device count as a change:
     status: exempt

@@ -130,7 +130,7 @@ class TestBuiltSite:
             "Eastron SDM630": "supported-devices.html#eastron",
             "downgrade": "upgrading.html#downgrade",
             "upgrade": "upgrading.html",
-            "0.2.0": "upgrading-earlier.html",
+            "0.2.0": "upgrading.html",
             "release notes": "CHANGELOG.html",
             "reverse proxy": "console.html#behind-a-proxy",
             "center": "control-centre.html",

@@ -105,7 +105,6 @@ class ManualSearch {
 
   /** Returns the weight of a section's page for a query. */
   static pageWeight({ url, chapter, subject }, terms, phrase) {
-    if (url.startsWith("operate/upgrading-earlier") && !/\d/.test(phrase)) return 0.6; // only for a release's number
     if (ManualSearch.RELEASE_PAGES.test(url)) return ManualSearch.RELEASE_QUERY.test(phrase) ? 1 : 0.6;
     const isNamed = terms.some(({ matches }) => matches.some(({ postings }) => subject.has(postings)));
     return ManualSearch.CHAPTER_WEIGHTS[chapter] ?? (ManualSearch.SPECIAL_PAGES.test(url) && !isNamed ? 0.85 : 1);
