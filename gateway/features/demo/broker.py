@@ -1,8 +1,7 @@
 """The demo's MQTT broker: mosquitto if it is installed, otherwise an embedded broker.
 
 Either runs as a separate process on loopback with a generated configuration. It counts as ready when it
-responds to a CONNECT, not when its port is open. docs/development/mqtt.md has the measurements behind the
-choice.
+responds to a CONNECT, not when its port is open. docs/development/mqtt.md explains the choice.
 """
 
 from __future__ import annotations
