@@ -29,6 +29,7 @@ class Conformance:
         self.timer: Final = Timer()  # shared by all FHIRPath evaluations, including those of probes
         self.cache: Final[dict[Any, Any]] = {}  # indexes that checks build once per document
         self._unchecked: Final[dict[tuple[str, str], tuple[Any, Steps]]] = {}  # as in `Examination`
+        self._unchecked_profiles: Final[set[str]] = set()
 
     def get_or_check(self, key: Key, examine: Callable[[], bool]) -> bool | None:
         """Return the cached result for `key`, calling `examine` on a miss.
@@ -61,11 +62,13 @@ class Conformance:
 
     def remember_unchecked(self, value: Any, examination: Examination) -> None:
         """Record what could not be checked for a value that otherwise conforms to a profile."""
+        self._unchecked_profiles.update(examination.unchecked_profiles)
         for reason, item in examination.unchecked.items():
             self._unchecked.setdefault(reason, (value, item.steps))
 
     def report_unchecked(self, examination: Examination) -> None:
         """Report the recorded unchecked items at their paths, unless they were already reported."""
+        examination.unchecked_profiles.update(self._unchecked_profiles)
         waiting = {
             reason: item for reason, item in self._unchecked.items() if reason not in examination.unchecked
         }
@@ -97,7 +100,7 @@ def check_conforms(
     if unknown:
         is_available = validator.definitions.type(unknown[0]) is not None
         cause = "the chain of references is too long" if is_available else "its definition is not available"
-        examination.cannot_check(path, f"profile {unknown[0]}", cause)
+        examination.cannot_check_profile(path, unknown[0], cause)
         return
     expected = f"one that conforms to {' or '.join(profiles)}"
     examination.report(path, f"{found} that does not conform to the profile", expected, rule=rule)

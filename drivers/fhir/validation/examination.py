@@ -91,7 +91,7 @@ class Examination:
         self.levels = 0  # nesting depth of the current value
         self.shape_errors = 0  # values with the wrong JSON type; no further checks run on them
         self.unchecked: Final[dict[tuple[str, str], Unchecked]] = {}  # keyed by (subject, reason)
-        self.unchecked_profiles: Final[set[str]] = set()  # declared for a resource, but not applied
+        self.unchecked_profiles: Final[set[str]] = set()  # declared or required, but not applied
         # number of occurrences of each warning
         self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()
         # paths and texts of `faults`, for deduplication
@@ -129,7 +129,7 @@ class Examination:
         self.report(path, format_value(value), expected, rule=rule)
 
     def cannot_check_profile(self, path: ElementPath, url: str, cause: str) -> None:
-        """Record that a profile which is declared for a resource could not be applied, and why."""
+        """Record that a declared profile, or one that it needs, could not be applied, and why."""
         self.unchecked_profiles.add(url)
         self.cannot_check(path, f"profile {url}", cause)
 

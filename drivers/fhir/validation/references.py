@@ -174,6 +174,7 @@ def _target_check(definitions: Definitions, element: Element, profiles: Sequence
                 target, urls, path, examination, found=f"a reference to a {target_type}", rule=rule
             )
         elif missing:
+            examination.unchecked_profiles.add(missing[0])
             examination.cannot_check(path, f"conformance to {missing[0]}", "its definition is not available")
         else:
             cause = "the referenced resource is neither contained nor in the same Bundle"

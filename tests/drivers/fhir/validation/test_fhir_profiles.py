@@ -356,6 +356,37 @@ def test_validate_command_ends_with_the_profiles_that_it_has_not_checked(text: s
     assert json.loads(result.output)["unchecked_profiles"] == [URL]
 
 
+@pytest.mark.parametrize(
+    ("element", "type_"),
+    [
+        ("name", {"code": "HumanName", "profile": [f"{URL}-missing"]}),
+        ("name", {"code": "HumanName", "profile": [f"{URL}-name"]}),
+        ("managingOrganization", {"code": "Reference", "targetProfile": [f"{URL}-missing"]}),
+    ],
+    ids=["datatype", "nested", "target"],
+)
+def test_a_missing_profile_that_the_declared_one_needs_is_unchecked(
+    tmp_path: Path, element: str, type_: Any
+) -> None:
+    def constraining(url: str, kind: str, path: str, type_: Any) -> dict[str, Any]:
+        base = path.partition(".")[0]
+        return {
+            "resourceType": "StructureDefinition", "url": url, "name": "X", "kind": kind, "type": base,
+            "status": "active", "abstract": False,
+            "derivation": "constraint", "baseDefinition": f"http://hl7.org/fhir/StructureDefinition/{base}",
+            "differential": {"element": [{"id": path, "path": path, "type": [type_]}]},
+        }  # fmt: skip
+
+    period = {"code": "Period", "profile": [f"{URL}-missing"]}
+    name = constraining(f"{URL}-name", "complex-type", "HumanName.period", period)
+    for number, item in enumerate([constraining(URL, "resource", f"Patient.{element}", type_), name]):
+        (tmp_path / f"{number}.json").write_text(json.dumps(item))
+    patient = json.loads(_DECLARING) | {"name": [{"period": {"start": "2020"}}]}
+    text = json.dumps(patient | {"managingOrganization": {"reference": "Organization/1"}})
+    result = CliRunner().invoke(validate_command(), ["--package", str(tmp_path), "fhir", "-"], input=text)
+    assert f"no errors, but not checked against {URL}-missing: " in result.output.splitlines()[-1]
+
+
 @pytest.mark.integration
 @pytest.mark.outside_data(US_CORE)
 def test_validate_command_with_package(tmp_path: Path) -> None:
