@@ -64,7 +64,7 @@ def _initial_range(
         low_ns = 0 if start_ns is None or end_ns is None else end_ns + 1
         return RemainingHistory(node, low_ns, ((end_ns if start_ns is None else start_ns) or now_ns) + 1)
     assert start_ns is not None
-    return RemainingHistory(node, start_ns, now_ns if end_ns is None else max(end_ns, start_ns + 1))
+    return RemainingHistory(node, start_ns, max(now_ns if end_ns is None else end_ns, start_ns + 1))
 
 
 async def _backwards(

@@ -219,6 +219,14 @@ def test_a_read_with_one_time_needs_no_count(monkeypatch):
     run(scenario)
 
 
+def test_a_read_from_a_future_time_has_no_data():
+    async def scenario(client):
+        for count in (0, 10):
+            assert (await client.raw(86_400, None, count)).status_code == StatusCode.GoodNoData
+
+    run(scenario)
+
+
 def test_unsupported_history_request_returns_status():
     async def scenario(client):
         raw = structures.ReadRawModifiedDetails(start_time=client.at(0), end_time=client.at(5))
