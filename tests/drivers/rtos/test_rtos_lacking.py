@@ -101,3 +101,15 @@ def test_timer_figures_are_in_milliseconds():
         assert 0 <= left.value <= period.value == 10
 
     run_with_board(work, key=None)
+
+
+def test_an_undeclared_name_is_no_such_address():
+    async def work(board, agent):
+        clock = LoopClock()
+        firmware = Firmware("boiler", board, agent, clock)
+        reader = FigureReader(board, agent, firmware, BoardPoints(agent, clock), lambda: "no update")
+        addresses = ("interrupt:other.count", "timer:other.period", "task:other.priority")
+        figures = await reader.read([parse_address(text) for text in addresses])
+        assert [figure.quality for figure in figures] == [q.BAD | q.NO_SUCH_ADDRESS] * 3
+
+    run_with_board(work, key=None)
