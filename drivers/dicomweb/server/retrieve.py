@@ -180,7 +180,7 @@ class Retrieve:
                 if (form := media.select(ranges, media_type, [syntax], syntax)) is None:
                     raise _not_acceptable(media_type, syntax)
                 values, field = _requested_part(exchange, values) if job["job"] == "bulk" else (values, None)
-                omissions = partial(list, [field] if field else [])
+                omissions = ([field] if field else []).copy
                 parts = _Parts(exchange, self._scratch, is_multipart=form.is_multipart, omissions=omissions)
                 for index, spans in enumerate(values):
                     location = f"{item.url}/frames/{job['frames'][index]}" if "frames" in job else ""
