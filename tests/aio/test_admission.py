@@ -130,17 +130,46 @@ def test_share_closes_the_oldest_connections_that_a_host_has_left_open() -> None
     assert "h1" in table
 
 
+@reaches("gateway.core.health.admission.UNUSED_NS")
 def test_share_admits_others_above_the_limit_while_one_host_uses_everything() -> None:
     table = full_table("a1", "a2", "a3", "a4", full=EvictionPolicy.SHARE)
-    assert [connect(table, name, S) for name in ("a5", "b1", "b2", "c1")] == [
-        "refused",
-        None,
-        None,
-        "refused",
-    ]
+    names = ("a5", "b1", "b2", "c1", "d1")
+    assert [name for name in names if connect(table, name, S) is None] == ["b1", "c1"]
     for name in ("a1", "a2", "a3"):
         table.update(name, Phase.IDLE, 60 * S)
-    assert table.expire(60 * S) == ["a4"]
+    assert table.expire(admission.UNUSED_NS) == []
+    assert table.expire(admission.UNUSED_NS + 60 * S) == ["a4"]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "each", "period_s", "leaks_per_s", "leak_begins_s"),
+    [(11, 1, 1, 5, 0), (1, 10, 15, 1, 0), (1, 10, 15, 5, 0), (2, 3, 30, 1, 0), (1, 16, 15, 2, 20)],
+)
+def test_share_keeps_every_poller_and_admits_every_newcomer_beside_a_leak(
+    hosts: int, each: int, period_s: int, leaks_per_s: int, leak_begins_s: int
+) -> None:
+    table: ConnectionTable[str] = ConnectionTable(16, full=EvictionPolicy.SHARE)
+    pollers = [f"{host}{number}" for host in "ABCDEFGHIJK"[:hosts] for number in range(each)]
+    for name in pollers:
+        connect(table, name, 0)
+    for second in range(1, 70):
+        now_ns = second * S
+        for name in pollers if second % period_s == 0 else ():
+            table.update(name, Phase.IDLE, now_ns, pause_ns=period_s * S)
+        for number in range(leaks_per_s if second > leak_begins_s else 0):
+            connect(table, f"l{second}.{number}", now_ns)
+        assert connect(table, "n", now_ns) != "refused"
+        table.remove("n")
+        table.expire(now_ns)
+        assert set(pollers) <= set(table)
+        assert len(table) <= 24
+
+
+def test_share_keeps_a_slow_poller_whose_host_opens_another_connection() -> None:
+    table = full_table("a1", "a2", full=EvictionPolicy.SHARE)
+    for name, pause_s in (("a1", 60), ("a2", 15)):
+        table.update(name, Phase.IDLE, 60 * S, pause_ns=pause_s * S)
+    assert [connect(table, "a3", second * S) for second in (104, 105)] == ["refused", "a2"]
 
 
 @pytest.mark.parametrize("names", [("a1",), ("a1", "b1", "c1")])

@@ -142,12 +142,14 @@ def mllp(intake: Intake | None = None, clock: ManualClock | None = None, **keys:
     return running_listener(source.run(intake or Intake()), lambda: source.listener)
 
 
-def server_of(protocol: str, folder: Path, *, without: str = "") -> Any:
+def server_of(protocol: str, folder: Path, *, without: str = "", clock: ManualClock | None = None) -> Any:
     if protocol == "hl7":
         return mllp()
     (folder / "gateway.yaml").write_text((SITE % POINT_SERVERS[protocol]).replace(without, ""))
     site = compile_site(load(folder, kinds()))
-    server = site.servers["scada"].make_server(command_service=Commands(), launch=None, clock=SystemClock())
+    server = site.servers["scada"].make_server(
+        command_service=Commands(), launch=None, clock=clock or SystemClock()
+    )
     server.bind(Image(site.layouts).snapshot)
     assert server.report(0).listener.limit == 2
     return running_listener(server.listener.serve(), lambda: server.listener)
@@ -200,6 +202,22 @@ def test_one_host_cannot_lock_others_out_of_a_modbus_server(tmp_path: Path) -> N
                 assert await exchange(client, REQUESTS["modbus"])
             for client in (await peers.connect("127.0.0.3"), *clients):
                 assert await exchange(client, REQUESTS["modbus"])
+
+    asyncio.run(main())
+
+
+def test_a_modbus_server_learns_the_rhythm_of_a_slow_poller(tmp_path: Path) -> None:
+    async def main() -> None:
+        clock = ManualClock()
+        async with server_of("modbus", tmp_path, without=", full: drop_idle", clock=clock) as peers:
+            slow = await peers.connect()
+            assert await exchange(slow, REQUESTS["modbus"])
+            clock.advance(30)
+            assert await exchange(slow, REQUESTS["modbus"])
+            for _ in range(2):  # the second replaces the first, which has been silent for less long
+                clock.advance(12)
+                assert await exchange(await peers.connect(), REQUESTS["modbus"])
+            assert await exchange(slow, REQUESTS["modbus"])
 
     asyncio.run(main())
 

@@ -67,6 +67,7 @@ class Connection:
         self.peer = peer  # the TLS handshake adds the certificate before an owner sees it
         self.traffic: Final = Traffic()
         self.last_read_ns = now_ns  # monotonic time of the last read
+        self.longest_pause_ns = 0  # between two reads
         self.is_valid = False
         self.handshake: socket.socket | None = None  # the raw socket, until a pump is attached
         self.reported_bytes = 0  # how much of `traffic.bytes_received` was reported to the connection table
@@ -191,7 +192,9 @@ class _WatchedPump(Pump):
 
     def data_received(self, data: bytes) -> None:
         connection = self._connection
-        connection.last_read_ns = self._clock.monotonic_ns()
+        now_ns = self._clock.monotonic_ns()
+        connection.longest_pause_ns = max(connection.longest_pause_ns, now_ns - connection.last_read_ns)
+        connection.last_read_ns = now_ns
         Pump.data_received(self, data)
         if not connection.is_valid and not self._reason:
             connection.check_valid()

@@ -330,6 +330,7 @@ class Listener:
                 connection.phase,
                 connection.last_read_ns,
                 connection.traffic.bytes_received - connection.reported_bytes,
+                pause_ns=connection.longest_pause_ns,
             )
             connection.reported_bytes = connection.traffic.bytes_received
 

@@ -10,7 +10,8 @@ closes the connections that the table returns. When the server is full:
 3. A connection in the middle of a request is never evicted. If there is no other, the new one is refused.
 
 `EvictionPolicy.SHARE` is for clients that poll, whose connections are idle between any two requests. It
-evicts only a spare connection: one that is no longer in use, and is not the one that its peer has used last.
+evicts only a spare connection: one that is overdue by its own rhythm, and whose peer has moved on to a new
+one. Until there is one, a peer with fewer connections than another is admitted above the limit.
 """
 
 from __future__ import annotations
@@ -39,9 +40,15 @@ RECEIVE_NS: Final = 30 * _SECOND_NS
 # Limit (Listeners): Time for which an incomplete first request protects its connection.
 # Beyond: A full listener may close the connection.
 FIRST_RECEIVE_NS: Final = 5 * _SECOND_NS
-# Limit (Listeners): Time after its last request for which a connection is in use, with `full: share`.
-# Beyond: A full listener may close the connection, if its address has a newer one.
+# Limit (Listeners): Time after its last request for which a connection is in use, with `full: share`, or 3
+# times its longest pause so far.
+# Beyond: A full listener may close the connection, once its address opens another.
 IN_USE_NS: Final = 10 * _SECOND_NS
+PAUSE_FACTOR: Final = 3
+# Limit (Listeners): Time for which an address keeps its unused connections if it opens no other, with
+# `full: share`.
+# Beyond: A full listener may close all but one.
+UNUSED_NS: Final = 600 * _SECOND_NS
 RECEIVE_BYTES_PER_S: Final = 1024  # each such amount extends the protection by a second
 _JUST_OPENED_NS: Final = _SECOND_NS  # the first request may still be on its way
 
@@ -53,7 +60,7 @@ class EvictionPolicy(enum.Enum):
 
     REFUSE = "refuse"  # established connections stay open
     DROP_IDLE = "drop_idle"  # an idle one makes room for a new one that has sent a valid request
-    SHARE = "share"  # a spare one makes room, and no host can claim more than half against the others
+    SHARE = "share"  # a spare one makes room, and no host can lock out the others
 
 
 class Phase(enum.Enum):
@@ -72,11 +79,12 @@ class Decision(msgspec.Struct, Generic[ConnectionT], frozen=True):
 
 
 class _Entry:
-    __slots__ = ("active_ns", "host", "is_valid", "opened_ns", "phase", "protected_until_ns")
+    __slots__ = ("active_ns", "host", "is_valid", "opened_ns", "pause_ns", "phase", "protected_until_ns")
 
     def __init__(self, host: str, now_ns: int) -> None:
         self.host = host
         self.opened_ns = self.active_ns = self.protected_until_ns = now_ns
+        self.pause_ns = 0  # the longest between two requests
         self.is_valid = False
         self.phase = Phase.IDLE
 
@@ -141,8 +149,19 @@ class ConnectionTable(Generic[ConnectionT]):
             self._connections_by_host[host] += 1
         return decision
 
-    def update(self, connection: ConnectionT, phase: Phase, now_ns: int, received_bytes: int = 0) -> None:
-        """Record activity at `now_ns`. `received_bytes` counts what arrived since the last update."""
+    def update(
+        self,
+        connection: ConnectionT,
+        phase: Phase,
+        now_ns: int,
+        received_bytes: int = 0,
+        *,
+        pause_ns: int = 0,
+    ) -> None:
+        """Record activity at `now_ns`.
+
+        `received_bytes` counts what arrived since the last update. `pause_ns` is a time between two requests.
+        """
         entry = self._entries.get(connection)
         if entry is None:
             return
@@ -153,6 +172,7 @@ class ConnectionTable(Generic[ConnectionT]):
             earned_ns = received_bytes * _SECOND_NS // RECEIVE_BYTES_PER_S
             entry.protected_until_ns = min(entry.protected_until_ns + earned_ns, now_ns + RECEIVE_NS)
         entry.phase = phase
+        entry.pause_ns = max(entry.pause_ns, pause_ns)
         entry.active_ns = now_ns
 
     def validate(self, connection: ConnectionT, now_ns: int) -> ConnectionT | None:
@@ -212,10 +232,11 @@ class ConnectionTable(Generic[ConnectionT]):
         """Return whether a full server admits a connection from `host` without closing one first."""
         excess = len(self._entries) - self.connections_max
         if self._full is EvictionPolicy.SHARE:
-            if (dominant := self._dominant_host()) not in {None, host}:
-                others = (count for peer, count in self._connections_by_host.items() if peer != dominant)
-                if sum(others) < self.connections_max // 2:
-                    return True
+            own, most = self._connections_by_host[host], max(self._connections_by_host.values())
+            # Neither the largest host nor one other can use up the room above the limit.
+            used = min(excess, len(self._entries) - most) + own
+            if own + 1 < most and used < self.connections_max // 2:
+                return True
             return excess < min(self.reserve_max, len(self._replaceable(host, now_ns)))
         is_any_idle = self._choose_to_evict(self._replaceable(host, now_ns), now_ns) is not None
         return excess < self.reserve_max and is_any_idle
@@ -224,22 +245,17 @@ class ConnectionTable(Generic[ConnectionT]):
         """Return the established connections that the policy gives up for a new one from `new_host`."""
         if self._full is not EvictionPolicy.SHARE:
             return self._established() if self._full is EvictionPolicy.DROP_IDLE else []
-        counts, dominant = self._connections_by_host, self._dominant_host()
-        hosts = {dominant} if dominant else {host for host in counts if counts[host] >= counts[new_host]}
-        return self._spare(hosts, new_host, now_ns)
+        return self._spare(new_host, now_ns)
 
-    def _dominant_host(self) -> str | None:
-        """Return the host that holds more than half of the allowed connections, if any."""
-        host, count = self._connections_by_host.most_common(1)[0]
-        return host if count > (self.connections_max + 1) // 2 else None
-
-    def _spare(self, hosts: set[str], new_host: str, now_ns: int) -> list[ConnectionT]:
-        """Return the unused connections of these hosts. Each keeps its newest, which may be the new one."""
+    def _spare(self, new_host: str, now_ns: int) -> list[ConnectionT]:
+        """Return the abandoned connections. Each host keeps the one used last, which may be the new one."""
         entries, hosts_with_newer, spare = self._entries, {new_host}, []
+        last_opened_ns = {entry.host: entry.opened_ns for entry in entries.values()} | {new_host: now_ns}
         for connection in sorted(self._established(), key=lambda key: -entries[key].active_ns):
             entry = entries[connection]
-            is_unused = now_ns - entry.active_ns >= IN_USE_NS and not entry.is_busy(now_ns)
-            if is_unused and entry.host in hosts and entry.host in hosts_with_newer:
+            overdue_ns = entry.active_ns + max(IN_USE_NS, PAUSE_FACTOR * entry.pause_ns)
+            is_abandoned = overdue_ns <= max(last_opened_ns[entry.host], now_ns - UNUSED_NS)
+            if is_abandoned and entry.host in hosts_with_newer and not entry.is_busy(now_ns):
                 spare.append(connection)
             hosts_with_newer.add(entry.host)
         return spare
@@ -251,7 +267,7 @@ class ConnectionTable(Generic[ConnectionT]):
         if self._full is EvictionPolicy.DROP_IDLE:
             groups.append(self._established())
         elif self._full is EvictionPolicy.SHARE:
-            groups.append(self._spare({host}, host, now_ns))
+            groups.append(self._spare(host, now_ns))
         for group in groups:
             chosen = self._choose_to_evict(
                 [connection for connection in group if self._entries[connection].host == host], now_ns
