@@ -92,6 +92,7 @@ from gateway.config.tag import HomeAssistantTag, Tag, Write
 from gateway.config.tags.virtual import VirtualTag
 from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmsSection
 from gateway.features.alarms.notifications.config import MailServer, MessageTopic, NotifySection, Recipient
+from gateway.features.consumption.config import BillsSection
 from gateway.features.documents.config import DocumentsSection
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.records.config import Record
@@ -120,7 +121,7 @@ SHARED = (
 DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs/reference/configuration.md": (
         GatewaySection, HttpSection, HttpCaller, JournalSection, HistorySection, ClusterSection, CacheSection,
-        AnalyzeSection, FleetSection, FleetProxy, FleetShare, FleetServer, FleetWebhook,
+        AnalyzeSection, BillsSection, FleetSection, FleetProxy, FleetShare, FleetServer, FleetWebhook,
         DocumentsSection, SourceModel, DestinationModel, DocumentRoute,
         Link, Reconnect, Rs485Mode, ScanSection, Device, Demote, TagHeartbeat, Tag, Write, PulsedWrite,
         HomeAssistantTag, MeterKey, VirtualTag,

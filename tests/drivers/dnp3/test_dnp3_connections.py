@@ -52,7 +52,7 @@ def test_reconnect_backs_off_if_peer_closes_immediately() -> None:
             await asyncio.sleep(0.01)
             if network.wires and network.wire.is_open:
                 network.wire.close_by_peer()
-        assert len(network.wires) < 12
+        assert 12 <= len(network.wires) <= 26  # 1 s, doubling up to 5 s, each shortened by up to half
 
     run_driver(SITE % "", script)
 

@@ -159,7 +159,7 @@ def test_backs_off_from_station_that_closes_each_connection(
                 if wire.is_open:
                     wire.close_by_peer()
             await asyncio.sleep(0.05)
-        assert 8 <= len(network.wires) <= 25  # 1 s, doubling up to a minute
+        assert 120 <= len(network.wires) <= 245  # 1 s, doubling up to 5 s, each shortened by up to half
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
 
     driven(site(), script, station=lambda: station)

@@ -70,7 +70,7 @@ def test_the_plant_has_every_driver_and_each_has_a_simulator() -> None:
     compile_site(site)
     ends = [*site.section(DocumentsSpec).sources.values(), *site.section(DocumentsSpec).destinations.values()]
     drivers = {endpoint.driver for endpoint in [*site.links.values(), *ends]}
-    assert drivers == {*SHIPPED_DRIVERS, "hl7", "dicom", "fhir"} - {"memory"}  # it has nothing to simulate
+    assert drivers == {*SHIPPED_DRIVERS, "hl7", "dicom", "fhir"} - {"memory", "python"}  # without a protocol
     assert all(has_part(kind, "site_simulator") for kind in drivers)
     assert Bench().checker.calculations.unknown == ["campus/water_use"]
 

@@ -87,7 +87,8 @@ def test_trace_matches_the_test_cases_of_every_map(file: Path) -> None:
         if case.sent:
             assert case.command is not None
             data = _data(dry_run, case.command.tag, registers)
-            trace = write_steps(dry_run.parts, DEVICE, case.command.tag, case.command.value, data)
+            convert = dry_run.by.expressions.writes.get(f"{DEVICE}/{case.command.tag}", lambda v: v)
+            trace = write_steps(dry_run.parts, DEVICE, case.command.tag, convert(case.command.value), data)
             sent = [bytes.fromhex(str(step.value)) for step in trace if step.name == "request"]
             assert sent == case.sent, position
     assert followed
