@@ -95,6 +95,7 @@ class Decoding:
         self._by_topic: dict[str, _Sender] = {}
         self._by_filter: dict[str, _Sender] = {}  # for patterns
         self._undecoded: set[str] = set()  # topics that only keep their order, such as availability
+        self._plain: set[str] = set()  # topics and filters of the devices without a decoder
         self._lanes: dict[_Sender, _Lane] = {}
         self._unsaved: Final[deque[_Waiting]] = deque()
         self._has_unsaved: Final = asyncio.Event()
@@ -109,6 +110,8 @@ class Decoding:
 
     def set_plans(self, devices: Iterable[DevicePlan], patterns: Iterable[DevicePlan]) -> None:
         """Switch to these devices and patterns."""
+        devices, patterns = list(devices), list(patterns)
+        self._plain = {t for plan in (*devices, *patterns) if not plan.model.decoder for t in plan.topics()}
         devices = [plan for plan in devices if plan.model.decoder]
         self._by_topic, self._by_filter = _senders_by_topic(devices), _senders_by_topic(patterns)
         feeds = [feed for plan in devices for feed in plan.feeds if feed.format == plan.model.decoder]
@@ -154,7 +157,12 @@ class Decoding:
     @property
     def warning(self) -> str:
         """Why waiting messages cannot be saved."""
-        return "" if self._file is None else self._file.error
+        if self._file is None:
+            return ""
+        oldest = self._unsaved[0].delivery if self._unsaved else None
+        if self._file.error or oldest is None or oldest.monotonic_ns > self._current_ns():
+            return self._file.error
+        return f"all messages wait at the broker, because too many on {oldest.topic!r} are not decoded yet"
 
     async def restore(self) -> None:
         """Load the messages that were waiting when the link stopped. Call it before `run`."""
@@ -222,17 +230,33 @@ class Decoding:
             entry.delivery, entry.saved = delivery, saved
             saved.on_commit(entry.commit)
             return True
-        sender = self._sender(delivery.topic)
-        lane = self._lanes[sender].waiting
-        if sender not in self._decoders.hanging or entry in islice(
-            lane, _AT_ONCE
-        ):  # which may be decoded now
+        if not self._blocks_others(sender := self._sender(delivery.topic)):
             return False
-        lane.remove(entry)  # otherwise one device would stop the whole link for ever
+        self._lanes[sender].waiting.remove(entry)
+        self._drop(entry, "its decoder hangs or is unavailable")
+        return True
+
+    def _blocks_others(self, sender: _Sender) -> bool:
+        """Return whether waiting for this sender would stop devices that could be read, perhaps for ever."""
+        if self._unavailable.isdisjoint(sender.decoders):
+            return sender in self._decoders.hanging
+        senders = (*self._by_topic.values(), *self._by_filter.values())
+        return bool(self._plain) or any(self._unavailable.isdisjoint(other.decoders) for other in senders)
+
+    def _is_read(self, topic: str) -> bool:
+        return bool(self._sender(topic).decoders) or any(
+            wildcard_levels(plain, topic) is not None for plain in self._plain
+        )
+
+    def _current_ns(self) -> int:
+        return self._clock.monotonic_ns() - _CURRENT_NS
+
+    def _drop(self, entry: _Waiting, reason: str) -> None:
         self._leave(entry)
         entry.commit()
-        self._ignored.add(_DROPPED, f"dropped a message on {delivery.topic!r}, for which its decoder hangs")
-        return True
+        if self._file is not None and entry.saved is not None:
+            self._file.remove([entry.saved])
+        self._ignored.add(_DROPPED, f"dropped a message on {entry.delivery.topic!r}: {reason}")
 
     def _leave(self, entry: _Waiting) -> None:
         entry.has_left = True
@@ -240,9 +264,11 @@ class Decoding:
 
     async def _drain(self, sender: _Sender, lane: _Lane) -> None:
         while lane.waiting and self._lanes.get(sender) is lane:
-            deliveries = await self._decode(
-                sender, [item.delivery for item in islice(lane.waiting, _AT_ONCE)]
-            )
+            if not self._is_read(lane.waiting[0].delivery.topic):
+                self._drop(lane.waiting.popleft(), "after an edit, no device reads this topic")
+                continue
+            entries = list(islice(lane.waiting, _AT_ONCE))
+            deliveries = await self._decode(sender, [entry.delivery for entry in entries])
             if not deliveries:
                 await asyncio.sleep(_RETRY_S)
                 continue
@@ -250,7 +276,9 @@ class Decoding:
             while self._sink.is_blocked() or not self._is_connected():  # noqa: ASYNC110 - no event
                 await asyncio.sleep(_SAVE_AFTER_S)
             if self._lanes.get(sender) is lane:
-                self._store([lane.waiting.popleft() for _ in deliveries], deliveries)
+                # the others were dropped meanwhile
+                kept = [item for entry, item in zip(entries, deliveries, strict=False) if not entry.has_left]
+                self._store([lane.waiting.popleft() for _ in kept], kept)
         if self._lanes.get(sender) is lane:
             del self._lanes[sender]
 
@@ -278,7 +306,7 @@ class Decoding:
         return deliveries
 
     def _store(self, entries: list[_Waiting], decoded: list[Delivery]) -> None:
-        current_ns, deliveries = self._clock.monotonic_ns() - _CURRENT_NS, []
+        current_ns, deliveries = self._current_ns(), []
         for entry, result in zip(entries, decoded, strict=True):
             is_queued = result.is_queued or result.monotonic_ns < current_ns
             deliveries.append(

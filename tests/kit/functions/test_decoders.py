@@ -114,7 +114,6 @@ def test_a_device_whose_messages_hang_costs_others_nothing_after_the_first(tmp_p
         await rig.until(lambda: rig.report().counters["unreadable messages"] == 1)
         monkeypatch.setattr(decoders, "DECODER_TIMEOUT_S", 600)
         monkeypatch.setattr(held_messages, "HELD_MAX", 2)
-        monkeypatch.setattr(decoding, "_AT_ONCE", 1)
         for number in range(5):
             await publish("a", b"hang")
             await publish("c", b"%d" % number)
@@ -123,6 +122,39 @@ def test_a_device_whose_messages_hang_costs_others_nothing_after_the_first(tmp_p
         assert rig.report().counters[DROPPED] >= 3  # beyond the file's limit
 
     with_broker(tmp_path, scenario, {name: {"topic": name, **DEVICE} for name in "ac"})
+
+
+@pytest.mark.parametrize(("names", "dropped"), [("a", 0), ("ab", 3)])
+def test_a_missing_file_stops_the_link_only_if_no_other_device_could_be_read(
+    tmp_path, file, monkeypatch, names, dropped
+):
+    monkeypatch.setattr(held_messages, "HELD_MAX", 2)
+    monkeypatch.setattr(decoding, "_CURRENT_NS", 0)
+    file.unlink()
+
+    async def scenario(rig, publish):
+        for _ in range(5):
+            await publish("a", b"01")
+        await rig.until(lambda: rig.report().counters.get(DROPPED, 0) == dropped and rig.report().losses)
+        if dropped:
+            await rig.until(lambda: not rig.driver._subscriber._uncommitted)
+        else:
+            await rig.until(lambda: "all messages wait at the broker" in rig.driver._decoding.warning)
+
+    with_broker(tmp_path, scenario, {name: DEVICES[name] for name in names})
+
+
+def test_waiting_messages_whose_topic_is_no_longer_read_are_counted(tmp_path, file):
+    file.unlink()
+
+    async def scenario(rig, publish):
+        await publish("a", b"01")
+        await rig.until((tmp_path / "mqtt/line.undecoded").exists)
+        rig.driver.adapt(compile_link(tmp_path, {"a": {"topic": "moved", **DEVICE}}))
+        await rig.until(lambda: not (tmp_path / "mqtt/line.undecoded").exists())
+        assert rig.report().counters[DROPPED] == 1
+
+    with_broker(tmp_path, scenario)
 
 
 def test_a_reload_gives_waiting_messages_their_new_format(tmp_path, file):
