@@ -113,7 +113,6 @@ PLCS = "".join(
 ENGINE = "devices:\n  engine:\n    link: truck\n    source: 0\n    tags:\n"
 LAMP = "devices:\n  lamp:\n    link: sensors\n    topic: zigbee2mqtt/lamp\n    tags:\n"
 WITHIN = {  # by page and first key: the fragment's parent keys and indentation
-    ("docs/send/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
     ("docs/send/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
     ("docs/send/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
     ("docs/reference/payload-formats.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),

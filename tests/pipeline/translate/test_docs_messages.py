@@ -97,7 +97,9 @@ def published_lines(written: dict[str, object], name: str) -> list[str]:
 
 
 def command_lines(written: dict[str, object], lines: list[str]) -> list[str]:
-    spec = CommandSpec(topic=str(written["topic"]), reply=str(written["reply"]))
+    assert isinstance(written["commands"], list)
+    [rule] = written["commands"]
+    spec = CommandSpec(topic=rule["topic"], reply=rule["reply"])
     commands = compile_command_rule(spec, [LAYOUT, SETPOINTS], gateway="gw1", site="north")
     transcript: list[str] = []
     for line in lines[::2]:
@@ -126,8 +128,18 @@ def test_every_example_matches_the_actual_output() -> None:
         else:
             result = CommandResult(id="a-17", outcome=Outcome.VERIFIED, value=1500.5)
             assert [build_reply(result, now_ns=1_700_000_000_200_000_000).decode()] == lines
-    assert seen == ["batch"] * 17 + ["commands", "reply"]
+    assert seen == ["batch"] * 17 + ["reply", "commands"]
     assert len(seen) * 2 + TEXT.count("```yaml") * 2 == TEXT.count("```")
+
+
+def test_the_first_command_fits_the_configuration_above_it() -> None:
+    page = (DOCS / "send/commands.md").read_text()
+    written = rule_of(next(BLOCK.finditer(page))["rule"])
+    [(topic, payload)] = re.findall(r"mosquitto_pub .* -t (\S+) -m '(.*)'", page)
+    [subscription] = re.findall(r"mosquitto_sub .* -t (\S+)", page)
+    assert command_lines(written, [f"{topic} {payload}"])[1] == "  = sp 1500.5"
+    assert isinstance(written["commands"], list)
+    assert written["commands"][0]["reply"].format(site="north", device="pump-07", tag="sp") == subscription
 
 
 def test_every_source_and_outcome_is_explained() -> None:
