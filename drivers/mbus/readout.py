@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
@@ -10,7 +11,8 @@ from drivers.mbus.wire.telegram import FAILED, Record, Telegram
 from gateway.kit.driver import quality
 
 STATUS, ERROR_FLAGS, SERIAL_NUMBER = "status", "error-flags", "serial-number"
-_ABOUT_METER: Final = frozenset({STATUS, ERROR_FLAGS, SERIAL_NUMBER})  # these hold during an error
+_ABOUT_METER: Final = (STATUS, ERROR_FLAGS, SERIAL_NUMBER)  # names that start so hold during an error
+_CURRENT_FLAGS: Final = re.compile(rf"{ERROR_FLAGS}(-max|-min|-error)?(-tariff-\d+)?(-subunit-\d+)?")
 _AMBIGUOUS: Final = quality.BAD | quality.DISAGREE
 _POWER_LOW: Final = 0x04
 _ERRORS: Final = {0x08: "a permanent error", 0x10: "a temporary error"}  # bits of the status byte
@@ -61,8 +63,11 @@ class Readout:
         self.records[STATUS] = Record(STATUS, status)
         self.records[SERIAL_NUMBER] = Record(SERIAL_NUMBER, self.header.number)
         errors = [_APPLICATION_STATES[status & 3], *[text for bit, text in _ERRORS.items() if status & bit]]
-        if isinstance(flags := self.record(ERROR_FLAGS).value, int) and flags:
-            errors.append(f"the error flags {flags:X}h")
+        for record in map(self.record, filter(_CURRENT_FLAGS.fullmatch, self.records)):
+            if record.quality == _AMBIGUOUS:
+                errors.append("several sets of error flags that differ")
+            elif isinstance(record.value, int) and record.value:
+                errors.append(f"the error flags {record.value:X}h")
         self.error: Final = f"the meter reports {' and '.join(filter(None, errors))}" if any(errors) else ""
         self.warning: Final = "the meter reports low power: check its battery" if status & _POWER_LOW else ""
 
@@ -77,7 +82,7 @@ class Readout:
     def value(self, name: str, *, ignore_errors: bool = False) -> Record:
         """Return a record, which is uncertain while the meter reports an error."""
         record = self.record(name)
-        if not self.error or ignore_errors or name in _ABOUT_METER or quality.is_bad(record.quality):
+        if not self.error or ignore_errors or name.startswith(_ABOUT_METER) or quality.is_bad(record.quality):
             return record
         return record._replace(quality=quality.UNCERTAIN | quality.DEVICE_FAILURE, reason=self.error)
 

@@ -128,6 +128,7 @@ FUNCTIONS: Final = ("", "-max", "-min", "-error")
 PLAIN_TEXT: Final = 0x7C
 _VENDOR: Final = 0x7F
 _CORRECTIONS: Final = _decades(0x70, 8, -6) | _decades(0x7D, 1, 3)
+_NEUTRAL: Final = frozenset({0x00, 0x1D})  # "no error", and "the content follows the standard"
 _RECORD_ERRORS: Final = frozenset((*range(0x01, 0x10), *range(0x15, 0x19), 0x1C))
 
 _VENDOR_PART: Final = r"vendor(?:-[0-9a-f]{2,})?"
@@ -190,7 +191,7 @@ def _read_vib(vib: bytes, text: bytes) -> tuple[str, Fraction, bool, str]:
             error = f"the meter reports the record error {code:02X}h"
         elif qualifier := QUALIFIERS.get(0xFC00 | next(codes, 0) if code == 0x7C else code):
             name += f"-{qualifier}"
-        elif code:  # 0 is "no error"
+        elif code not in _NEUTRAL:
             return unknown
     return name, factor, True, error
 

@@ -124,6 +124,23 @@ def test_values_are_uncertain_while_the_meter_reports_an_error(status, flags, qu
 
 
 @pytest.mark.parametrize(
+    ("record", "is_error"),
+    [
+        *[(record, True) for record in ("34fd17 00000400", "31fd17 04", "02fd971d 0400", "8140fd17 04")],
+        ("01fd17 00 01fd17 04", True),
+        ("01fd17 00 31fd17 04", True),
+        ("34fd17 00000000", False),
+        ("41fd17 04", False),  # a stored one
+    ],
+)
+def test_current_error_flags_count_in_every_encoding(record, is_error):
+    readout = readout_of(f"0213 0300 {record}")
+    assert described(readout.value("volume"))[2] == ("uncertain/device-failure" if is_error else "good")
+    flags = [readout.value(name) for name in readout.standard_names() if name.startswith("error-flags")]
+    assert all(flag.quality == q.GOOD for flag in flags)
+
+
+@pytest.mark.parametrize(
     ("medium", "names", "billed"),
     [
         (4, "energy volume energy-storage-1 energy-max energy-subunit-1", {"energy": "heat"}),
