@@ -263,6 +263,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         parameters = parse_qs(self.query, keep_blank_values=True)
         names = _field_types(kind)
         for name in parameters:
+            if name.lstrip().startswith("{"):
+                raise ApiError(400, "found JSON, expected form data such as name=value&other=value")
             if name not in names:
                 raise ApiError(
                     400, f"unknown parameter {name!r:.100}", field=name[:100], expected=", ".join(names)

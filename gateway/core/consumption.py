@@ -19,7 +19,9 @@ class Doubt(enum.Enum):
     """The reason why a consumption is an estimate or unknown. The most important one is first."""
 
     NO_READINGS = "no readings"
-    MISFIT = "an entry does not fit the recorded readings"
+    MISFIT = (
+        "an entry does not fit the recorded readings, because the meter would have run backwards or jumped"
+    )
     OTHER_UNIT = "readings were recorded without a unit, or with one that cannot be converted"
     REDEFINED = "the meter was replaced, or the tag's address or scaling changed"
     JUMP = "the reading was reset or jumped"

@@ -64,7 +64,7 @@ def add(state: Path | None, **fields: Any) -> None:
 def import_readings(state: Path | None, file: BinaryIO, *, confirm: bool) -> None:
     """Add all readings of a CSV file or workbook, or none. The request is audited.
 
-    It has the columns meter, day and reading, and optionally time and unit.
+    It has the columns meter, day and reading, and optionally time, unit and note.
     """
     _request(
         "POST", "/import", state, {"content": base64.b64encode(file.read()).decode(), "confirm": confirm}

@@ -1,7 +1,7 @@
 """Compares new readings and replacements with the readings that a meter already has.
 
 An entry fits if it lies between two consecutive readings around its day. Where no later reading limits it,
-the meter must also have been able to count that much.
+the meter must also have been able to count that much, or the rise must at least not look like an extra digit.
 """
 
 from __future__ import annotations
@@ -18,10 +18,15 @@ from gateway.features.consumption.building import Building, BuildingSource
 from gateway.features.consumption.meters import Meter
 from gateway.features.consumption.periods import DAY_NS, day_bounds, local_time
 from gateway.features.consumption.texts import period_title, reading_text
-from gateway.pipeline.journal.queries.entered_readings import last_digit
+from gateway.pipeline.journal.queries.entered_readings import last_digit, without_repetitions
 
 _AROUND_NS: Final = 62 * DAY_NS  # the readings that are compared, before and after an entry
 _PEAK_FACTOR: Final = 3  # a meter may count this much faster than on its busiest day
+_EXTRA_DIGIT: Final = 10  # multiplies a reading by at least this
+_NEGATIVE: Final = "the reading is below 0"
+_BACKWARDS: Final = "the meter would have run backwards"
+_TOO_FAST: Final = "the meter would have counted much faster than before"
+_UNCHECKED: Final = "the reading would have grown tenfold, as with an extra digit"
 
 
 class KnownReadings:
@@ -32,9 +37,11 @@ class KnownReadings:
     ) -> None:
         self._meter: Final = meter
         self._periods: Final = () if isinstance(periods, str) else periods
+        entries = without_repetitions(entries)
         self._by_hand: Final = sorted(
             MeterReading(e.start_ns, e.reading) for e in entries if e.kind == "reading"
         )
+        self._replaced: Final = [item for item in entries if item.kind == "replaced"]
         left_out = [item for item in entries if item.kind == "leave-out"]
         known = {end for item in self._periods for end in (item.first, item.last) if end}
         known = {
@@ -56,37 +63,38 @@ class KnownReadings:
         others = [item for item in self._readings[max(0, start - 1) : end + 1] if item != without]
         return others[1:] if len(others) > 1 and others[1].time_ns == day_ns else others
 
-    def fits(self, entry: DatedEntry, day_ns: int) -> bool:
-        """Return whether an entry would fit on a day."""
+    def _misfit(self, entry: DatedEntry, day_ns: int) -> str | None:
+        """Return why an entry would not fit on a day."""
         is_reading, end_ns = entry.kind == "reading", day_ns + DAY_NS
         own = MeterReading(entry.start_ns, entry.reading) if is_reading else None
         old, digit = entry.reading if is_reading else entry.old_reading, last_digit(entry)
+        only_rises, cause = not may_fall(self._meter.point), _BACKWARDS
+        if only_rises and min(old, entry.reading) < 0:
+            return _NEGATIVE
         for before, after in pairwise([None, *self.around(day_ns, own), None]):
             if (before and before.time_ns >= end_ns) or (after and after.time_ns <= day_ns):
                 continue
             rises = [old - before.value if before else 0, after.value - entry.reading if after else 0]
-            if min(rises) <= -digit and not may_fall(self._meter.point):
+            if min(rises) <= -digit and only_rises:
                 continue
-            if (is_reading and before and after) or (pace := self._pace(own)) is None:
-                return True
-            length_ns = (after.time_ns if after else end_ns) - (before.time_ns if before else day_ns)
-            # The season changes the pace, but a slip in the digits changes a reading by far more.
-            slack = (
-                digit
-                + is_reading
-                * min(abs(old), *(abs(item.value) for item in (before, after) if item), abs(old))
-                / 2
-            )
-            if (
-                sum(abs(rise) for rise in rises if not -digit < rise < 0)
-                <= _PEAK_FACTOR * pace * max(length_ns, DAY_NS) + slack
-            ):
-                return True
-        return False
+            if is_reading and before and after:
+                return None
+            if (pace := self._pace(own)) is None:
+                level = max(abs(before.value) if before else 0, abs(entry.reading) if after else 0)
+                limit, cause = max(digit, (_EXTRA_DIGIT - 1) * level - digit), _UNCHECKED
+            else:
+                length_ns = (after.time_ns if after else end_ns) - (before.time_ns if before else day_ns)
+                # The season changes the pace, but a slip in the digits changes a reading by far more.
+                level = min([abs(old), *(abs(item.value) for item in (before, after) if item)])
+                limit = _PEAK_FACTOR * pace * max(length_ns, DAY_NS) + digit + is_reading * level / 2
+                cause = _TOO_FAST
+            if sum(abs(rise) for rise in rises if not -digit < rise < 0) <= limit:
+                return None
+        return cause
 
     def problem(self, entry: DatedEntry, building: Building) -> str | None:
         """Return why an entry does not fit, with the readings and the day that would."""
-        if self.fits(entry, entry.day_ns):
+        if (cause := self._misfit(entry, entry.day_ns)) is None:
             return None
         meter, convert = self._meter, self._meter.converter()
         near = self.around(entry.day_ns, MeterReading(entry.start_ns, entry.reading))
@@ -95,22 +103,30 @@ class KnownReadings:
             + local_time(time_ns, building.zone)[:16].replace("T", " at ")
             for time_ns, value in dict.fromkeys(near[:1] + near[-1:])
         )
-        text = f"the entry does not fit the readings of {meter.point.name}: {shown}"
+        text = f"the entry does not fit the readings of {meter.point.name}, because {cause}"
+        text += f". It has {shown}" if shown else ""
         days_ns = [item.start_ns for item in self._periods if item.end_ns - item.start_ns > DAY_NS // 2]
         days_ns.sort(key=lambda at_ns: abs(at_ns - entry.day_ns))
-        fitting = (at_ns for at_ns in days_ns if self._is_enclosed(at_ns) and self.fits(entry, at_ns))
+        fitting = (at_ns for at_ns in days_ns if self._is_enclosed(at_ns) and not self._misfit(entry, at_ns))
         if (day_ns := next(fitting, None)) is not None:
             text += f". It would fit on {period_title(local_time(day_ns, building.zone)[:10])}"
         return text + (f". Readings include the CT ratio of {meter.ratio:g}" if meter.ratio != 1 else "")
 
     def _is_enclosed(self, day_ns: int) -> bool:
-        return self._readings[0].time_ns <= day_ns < self._readings[-1].time_ns
+        return bool(self._readings) and self._readings[0].time_ns <= day_ns < self._readings[-1].time_ns
 
     def _pace(self, without: MeterReading | None) -> float | None:
         """Return the most that the meter has counted in a nanosecond, over a day or more."""
         steps = [(p.first, p.last, p.amount) for p in self._periods if not p.inner_doubts]
-        by_hand = [item for item in self._by_hand if item != without]
-        steps += [(first, last, last.value - first.value) for first, last in pairwise(by_hand)]
+        # Each entry has the reading with which a step ends, and the one with which the next begins.
+        entered = [(item, item) for item in self._by_hand if item != without]
+        entered += [
+            (MeterReading(item.start_ns + 1, item.old_reading), MeterReading(item.end_ns - 1, item.reading))
+            for item in self._replaced
+        ]
+        steps += [
+            (first, last, last.value - first.value) for (_, first), (last, _) in pairwise(sorted(entered))
+        ]
         paces = (
             abs(amount) / max(last.time_ns - first.time_ns, DAY_NS)
             for first, last, amount in steps

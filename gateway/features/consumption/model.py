@@ -148,6 +148,7 @@ class SheetLine(msgspec.Struct, frozen=True):
     ratio: str
     consumption: str
     previous: str
+    conversion: Annotated[str, about("From the unit of the readings to that of the amounts.")] = ""
 
 
 class Sheet(msgspec.Struct, frozen=True, kw_only=True):
@@ -202,7 +203,7 @@ class NewEntry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class ReadingsFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A CSV file or workbook with the columns `meter`, `day`, `reading`, and optionally `time` and `unit`."""
+    """A CSV file or workbook with the columns `meter`, `day`, `reading`, and `time`, `unit` or `note`."""
 
     content: bytes
     confirm: Annotated[bool, about("Add the readings although some do not fit.")] = False

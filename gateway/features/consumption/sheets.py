@@ -8,13 +8,15 @@ from decimal import Decimal
 
 from msgspec.structs import replace
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.meter_entries import DatedEntry
 from gateway.features.consumption.building import Building
 from gateway.features.consumption.meters import Meter
 from gateway.features.consumption.model import Figure, Row, Sheet, SheetLine, SheetMeter, SheetReading, Table
 from gateway.features.consumption.periods import LocalPeriod, local_time
 from gateway.features.consumption.texts import entry_text, group_digits, reading_text
-from gateway.features.consumption.totals import total_row
+from gateway.features.consumption.totals import DECIMALS, total_row
+from gateway.pipeline.journal.queries.entered_readings import is_of_old_meter
 
 
 class SheetWriter:
@@ -120,30 +122,44 @@ class SheetWriter:
                 f"{text} {meter.point.unit}".strip(), f"{self.date(time)} {clock}".strip(), is_by_hand
             )
 
-        replacements = [item for item in entries if item.kind == "replaced"]
-        first, day, lines = (
-            reading(figure.first, figure.first_time),
-            row.span.from_[:10] if row.span else "",
-            [],
-        )
-        count = sum(item.entry.day < day for item in replacements)
-        for index, item in enumerate(replacements[count:], start=count):
-            if item in used:
-                old, new = (
-                    reading(meter.converter()(value), item.entry.day)
-                    for value in (item.old_reading, item.reading)
-                )
-                lines.append(SheetMeter(self._number(meter, replacements, index), first, old))
-                first, count = new, index + 1
-        lines.append(
-            SheetMeter(
-                self._number(meter, replacements, count), first, reading(figure.last, figure.last_time)
+        def end(value: float | None, time: str | None) -> SheetReading:
+            return next((old for key, old in olds if key == (value, time)), reading(value, time))
+
+        convert, zone = meter.converter(), self._building.zone
+        replacements = [
+            item._replace(old_reading=convert(item.old_reading), reading=convert(item.reading))
+            for item in entries
+            if item.kind == "replaced"
+        ]
+        used_ids = {item.id for item in used}
+        olds = [  # their time of day is unknown
+            (
+                (round(item.old_reading, DECIMALS), local_time(item.start_ns, zone)),
+                reading(item.old_reading, item.entry.day),
             )
-        )
+            for item in replacements
+        ]
+        since = row.span.from_ if row.span else local_time(self._building.now_ns, zone)
+        count = _replaced_before(replacements, figure.first, figure.first_time or since)
+        until = _replaced_before(replacements, figure.last, figure.last_time or since)
+        first, lines = end(figure.first, figure.first_time), []
+        for index, item in enumerate(replacements[count:until], start=count):
+            if item.id in used_ids:
+                if first != (old := olds[index][1]):  # otherwise, the old meter was another tenant's
+                    lines.append(SheetMeter(self._number(meter, replacements, index), first, old))
+                first, count = reading(item.reading, item.entry.day), index + 1
+        last = end(figure.last, figure.last_time)
+        lines.append(SheetMeter(self._number(meter, replacements, count), first, last))
         label = row.description.removeprefix(row.tenant).removeprefix(", ")
         ratio = f"{meter.ratio:g}".replace(".", self._words["decimal-mark"]) if meter.ratio != 1 else ""
         amounts = self._amount(figure, row.unit), self._amount(row.previous, row.unit)
-        return SheetLine(self._title(meter), label, lines, ratio, *amounts)
+        return SheetLine(self._title(meter), label, lines, ratio, *amounts, self._conversion(meter))
+
+    def _conversion(self, meter: Meter) -> str:
+        if (factor := meter.converter()(1)) == 1:
+            return ""
+        text = group_digits(f"{Decimal(f'{factor:.7g}'):f}").replace(".", self._words["decimal-mark"])
+        return f"1 {meter.point.unit} = {text} {meter.kind.unit}"
 
     def _number(self, meter: Meter, replacements: Sequence[DatedEntry], count: int) -> str:
         """Return the number of the meter after `count` replacements, or nothing if it is not known."""
@@ -158,6 +174,12 @@ class SheetWriter:
         stated = "" if count else meter.number or meter.device_number * is_one
         number = stated or (first if later else last) * is_one
         return "" if number in later else number
+
+
+def _replaced_before(replacements: Sequence[DatedEntry], value: float | None, time: str) -> int:
+    """Return how many replacements precede a reading, which tells the meter that it is from."""
+    time_ns = int(datetime.fromisoformat(time).timestamp()) * NS_PER_S
+    return sum(not is_of_old_meter(time_ns, value or 0, item) for item in replacements)
 
 
 def _comparable(row: Row, previous: LocalPeriod) -> Row:

@@ -19,13 +19,14 @@ from gateway.features.consumption.figures import figures, portion
 from gateway.features.consumption.meters import Meter, kinds_of, matching_meters
 from gateway.features.consumption.model import FIRST_KIND, ConsumptionQuery, Figure, Kind, Row, Span, Table
 from gateway.features.consumption.periods import local_time, requested_period
-from gateway.features.consumption.tenants import Tenancy
+from gateway.features.consumption.tenants import Tenancy, billable_ns
 from gateway.features.consumption.texts import entry_text
 from gateway.features.consumption.totals import total_row
 
 _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
 _HIDDEN_MOVES: Final = frozenset({Doubt.JUMP, Doubt.STUCK, Doubt.OTHER_UNIT})  # despite equal readings
 OTHER_TENANT: Final = "the meter had another tenant"
+NO_HANDOVER: Final = "no reading separates this tenant from another one: enter one for the day of the move"
 
 
 async def build_table(query: ConsumptionQuery, building: Building, source: BuildingSource) -> Table:
@@ -107,12 +108,22 @@ class _RowSource(NamedTuple):
         )
         row = partial(self._row, step_count, is_selected=is_selected)
         whole = row(Tenancy(previous_ns, until_ns, tenant, description), stays)
-        is_shared = len(stays) > 1 or stays[0].start_ns > previous_ns
-        return [whole, *(row(stay, [stay]) for stay in stays if is_split and is_shared)]
+        if not is_split or len(self.tenancies) == 1:
+            return [whole]
+        return [whole, *(row(stay, [stay], own_ns=billable_ns(self.tenancies, stay)) for stay in stays)]
 
-    def _row(self, step_count: int, stay: Tenancy, sources: Sequence[Tenancy], *, is_selected: bool) -> Row:
+    def _row(
+        self,
+        step_count: int,
+        stay: Tenancy,
+        sources: Sequence[Tenancy],
+        *,
+        is_selected: bool,
+        own_ns: range | None = None,
+    ) -> Row:
+        """`own_ns` has the times of the readings on which the row's figures may rest."""
         meter, start_ns = self.meter, self.ends_ns[1]
-        previous, current = self._figures(self.periods, 2, stay)
+        previous, current = self._figures(self.periods, 2, stay, own_ns)
         begun = [item.entry for item in sources if item.entry and item.start_ns >= start_ns]
         moves = [entry_text(item.entry) for item in begun if item.kind == "tenant"]
         return Row(
@@ -127,21 +138,23 @@ class _RowSource(NamedTuple):
             removed=None if meter.removed_ns is None else self.time_text(meter.removed_ns),
             current=replace(current, entries=moves + current.entries) if moves else current,
             previous=previous,
-            steps=self._figures(self.steps, step_count, stay) if step_count else [],
+            steps=self._figures(self.steps, step_count, stay, own_ns) if step_count else [],
         )
 
-    def _figures(self, periods: Sequence[Consumption] | str, count: int, stay: Tenancy) -> list[Figure]:
+    def _figures(
+        self, periods: Sequence[Consumption] | str, count: int, stay: Tenancy, own_ns: range | None
+    ) -> list[Figure]:
         if isinstance(periods, str):
             return [Figure(reason=periods)] * count
-        own = figures(
-            self.meter, [portion(item, stay.start_ns, stay.end_ns) for item in periods], self.time_text
-        )
-        return [
-            figure
-            if stay.start_ns < period.end_ns and period.start_ns < stay.end_ns
-            else Figure(reason=OTHER_TENANT)
-            for period, figure in zip(periods, own, strict=True)
-        ]
+        parts = [portion(item, stay.start_ns, stay.end_ns) for item in periods]
+        results = figures(self.meter, parts, self.time_text)
+        for index, (period, part) in enumerate(zip(periods, parts, strict=True)):
+            times_ns = [end.time_ns for end in (part.first, part.last) if end]
+            if not (stay.start_ns < period.end_ns and period.start_ns < stay.end_ns):
+                results[index] = Figure(reason=OTHER_TENANT)
+            elif own_ns and part.amount and not all(time_ns in own_ns for time_ns in times_ns):
+                results[index] = Figure(reason=NO_HANDOVER)
+        return results
 
 
 def _tenant_order(row: Row) -> tuple[bool, list[str]]:

@@ -3,21 +3,24 @@
 1. A meter belongs to one flat. A move is an entry of the flat, or of that meter alone.
 2. From a move on, the tenant is that of the latest move, whatever the description says.
 3. Before the first move, the tenant is the description that the flat had at the time.
+4. A tenant's figure rests only on readings from the tenancy, or from the day before or after it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.meter_entries import TENANT_KINDS, DatedEntry, flat_meters
 from gateway.features.consumption.meters import Meter
 
 _LONG_AGO_NS: Final = -(1 << 63)
 _NEVER_NS: Final = 1 << 63
+_HANDOVER_NS: Final = 25 * 3600 * NS_PER_S  # the longest day
 
 
 class Tenancy(NamedTuple):
@@ -72,6 +75,13 @@ def tenancies(
             is_own = meter.point.device == meter.flat.name or (host is None and is_alike)
             result[name] = _tenancies(moves, own, own if is_own else host or meter.flat.name)
     return result
+
+
+def billable_ns(stays: Sequence[Tenancy], stay: Tenancy) -> range:
+    """Return the times whose readings can bill the tenant of a part of one of a meter's tenancies."""
+    runs = (list(run) for _, run in groupby(stays, lambda item: item.tenant))
+    own = next(run for run in runs if stay.start_ns < run[-1].end_ns)
+    return range(own[0].start_ns - _HANDOVER_NS, own[-1].end_ns + _HANDOVER_NS)
 
 
 def _tenancies(moves: Sequence[DatedEntry], own: _Descriptions, flat: _Descriptions | str) -> list[Tenancy]:

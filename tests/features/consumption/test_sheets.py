@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 from xlsxwriter import Workbook
 
+from gateway.api.request import ApiError, Caller, Request
 from gateway.config.load import load
 from gateway.core.encoding.float32 import as_singles
 from gateway.core.errors import ConfigError
@@ -19,6 +20,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.consumption.config import shipped_words
+from gateway.features.consumption.model import NewEntry
 from gateway.features.consumption.readings_file import ROWS_MAX
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
 from gateway.pipeline.plan.compiled import compile_site
@@ -215,9 +217,14 @@ def workbook():
         "cellar/hot;01.02.2026;;13,845;m³\r\n".encode("cp1252"),
         "meter\tday\treading\tunit\ncellar/hot\t2026-01-01 09:00:00\t12345\tl\n"
         "cellar/hot\t2026-02-01\t13845\tl".encode("utf-16"),
+        (
+            "2026\n\nmeter;day;time;reading;unit;note\ncellar/hot;01.01.26;2:30 PM;12.345,0;L;seal\n"
+            "cellar/hot;01.02.26;;13.845;L;\n"
+        ),
+        'meter,day,reading,unit\ncellar/hot,2026-01-01,"12,345.0",L\ncellar/hot,2026-02-01,13 845,L\n',
         pytest.param(workbook, marks=pytest.mark.slow),
     ],
-    ids=["plain", "german", "unicode text", "workbook"],
+    ids=["plain", "german", "unicode text", "title and groups", "english groups", "workbook"],
 )
 def test_imported_readings_bill_a_meter_that_is_not_connected(routes, content):
     response = send(routes, content() if callable(content) else content)
@@ -235,6 +242,13 @@ HEAD = "meter,day,reading\n"
     [
         ("flat,when,value\na,b,1", "expected the columns meter, day and reading"),
         (HEAD, "found no reading"),
+        ("meter,day,reading,Einheit\nradio/water,2026-01-05,102,L", "column 4: found the title 'Einheit'"),
+        ("meter,day,reading,reading\nradio/water,2026-01-05,102,103", "column 3: found the title 'reading'"),
+        ("meter;day;reading\nmains/energy;2026-01-05;9.04,5", "row 2: reading: found '9.04,5'"),
+        (
+            "meter,day,reading,unit\ncellar/hot,2026-01-01,1000,L\ncellar/hot,2026-02-01,76938,L",
+            "as with an extra digit",
+        ),
         (HEAD + "radio/water,2026-01-05,102\nradio/gas,2026-01-05,1", "row 3: meter: found 'radio/gas'"),
         (HEAD + "radio/water,1/5/2026,102", "row 2: day: found '1/5/2026'"),
         (HEAD + "radio/water,2026-01-05,102,1", "row 2: found more cells than titles"),
@@ -294,6 +308,7 @@ def test_a_sheet_has_the_meters_of_its_flat_as_their_displays_show_them(routes):
         ("Warmwasser", "Kitchen", [("", "12 000 L", "13 500 L")], "", "1,500 m³", ""),
         ("Warmwasser", "", [], "", "3,050 m³", ""),
     ]
+    assert [line["conversion"] for line in flat["lines"][:3]] == ["1 MWh = 1 000 kWh", "", "1 L = 0,001 m³"]
     assert flat["lines"][3]["meters"][0]["first"] == {
         "value": "12 000 L",
         "time": "01.01.2026",
@@ -319,3 +334,9 @@ def test_a_file_translates_the_words(past, tmp_path):
         (tmp_path / "it.yaml").write_text(text)
         with pytest.raises(ConfigError, match=message):
             load(tmp_path, kinds())
+
+
+def test_json_in_place_of_form_data_is_named():
+    request = Request(caller=Caller(), method="POST", path="/", query='{"kind": "same", "day": "2026-01-05"}')
+    with pytest.raises(ApiError, match="found JSON, expected form data"):
+        request.fields(NewEntry)

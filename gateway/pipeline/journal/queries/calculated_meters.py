@@ -77,9 +77,11 @@ def checked_against(
 def _summed(own: Consumption, terms: Sequence[tuple[Consumption, float]]) -> Consumption | None:
     """Return the sum of the inputs, if they have figures and the meter's own readings are not enough."""
     doubts = {doubt for term, _ in terms for doubt in term.doubts}
-    is_needed = {*own.doubts} - own.inner_doubts or own.amount is None or any(t.entries for t, _ in terms)
+    has_entries = any(term.entries for term, _ in terms)  # they also explain a change of an input's address
+    is_needed = {*own.doubts} - own.inner_doubts or own.amount is None or has_entries
+    is_other_formula = Doubt.REDEFINED in own.doubts and not has_entries
     ends = [(term.first, term.last, weight) for term, weight in terms if term.first and term.last]
-    if not is_needed or own.entries or Doubt.REDEFINED in own.doubts or not 0 < len(ends) == len(terms):
+    if not is_needed or own.entries or is_other_formula or not 0 < len(ends) == len(terms):
         return None
     if any(_is_low_register(term, weight, max(abs(w) for _, w in terms)) for term, weight in terms):
         return None

@@ -49,14 +49,29 @@ def entered_marks(
         for entry in entries
         if entry.kind == "reading"
     ]
-    # If the history has no reading for a move, that of a replacement on its day is the nearest one.
+    # If the history has no reading for a move, or none of the old meter, the replacement has that of its day.
     needed_ns = {item.start_ns for item in entries if item.kind in TENANT_KINDS or item in frozen}
+    needed_ns |= {
+        item.start_ns for item in replacements if not recorded or item.end_ns <= recorded[0].time_ns
+    }
     needed_ns -= {item.day_ns for item in entries if item.kind == "reading"}
     marks += [
         Mark(item.start_ns, item.old_reading, item) for item in replacements if item.start_ns in needed_ns
     ]
     marks += [Mark(item.end_ns - 1, item.reading, item) for item in replacements]
     return sorted(marks, key=lambda mark: mark.time_ns)
+
+
+def without_repetitions(entries: Sequence[DatedEntry]) -> list[DatedEntry]:
+    """Leave out a new meter's reading for the start of its first day. The replacement already has it."""
+    replaced = {item.start_ns: item for item in entries if item.kind == "replaced"}
+    return [
+        item
+        for item in entries
+        if item.kind != "reading"
+        or item.start_ns not in replaced
+        or is_of_old_meter(item.start_ns + 1, item.reading, replaced[item.start_ns])
+    ]
 
 
 def last_digit(entry: DatedEntry) -> float:

@@ -16,7 +16,12 @@ from gateway.core.meter_entries import TENANT_KINDS, DatedEntry
 from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.queries.boundaries import LOOK_AHEAD_NS, Boundaries, BoundaryRule
-from gateway.pipeline.journal.queries.entered_readings import LEEWAY_NS, InputChange, is_of_old_meter
+from gateway.pipeline.journal.queries.entered_readings import (
+    LEEWAY_NS,
+    InputChange,
+    is_of_old_meter,
+    without_repetitions,
+)
 from gateway.pipeline.journal.queries.entered_steps import corrected
 from gateway.pipeline.journal.queries.meter_replay import MeterReplay
 from gateway.pipeline.journal.segment_index import Run
@@ -68,6 +73,7 @@ class EnteredReplay(MeterReplay):
         entries: Sequence[DatedEntry],
         rule: BoundaryRule | None,
     ) -> None:
+        entries = without_repetitions(entries)
         self._rule: Final = rule
         self.interval_ns = rule.interval_ns if rule else 0
         self._requested_ns: Final = boundaries_ns
@@ -76,6 +82,7 @@ class EnteredReplay(MeterReplay):
         self._moves_ns: Final = cuts_ns(
             [item for item in entries if item.kind in TENANT_KINDS], boundaries_ns
         )
+        self._bounds_ns: Final = sorted({*boundaries_ns, *self._moves_ns})  # of all figures
         self._entries: Final = entries
         self._open: Final = sorted(  # no reading follows yet
             [entry for entry in entries if entry.kind not in TENANT_KINDS], key=lambda entry: -entry.end_ns
@@ -150,7 +157,7 @@ class EnteredReplay(MeterReplay):
 
     def _add_reading(self, sample: Sample, omitted: Sequence[Any] | None) -> None:
         if self._rule and self._rule.may_move and self.last and sample.time_ns >= self.end_ns:
-            at_ns = self._requested_ns[max(0, bisect_right(self._requested_ns, sample.time_ns) - 1)]
+            at_ns = self._bounds_ns[max(0, bisect_right(self._bounds_ns, sample.time_ns) - 1)]
             if 0 <= sample.time_ns - at_ns < at_ns - self._step_start_ns(self.last, sample, omitted):
                 self._cut_after(sample)  # it is the nearest reading to that boundary
         is_first_change = self._ends_stillness(sample)
