@@ -32,6 +32,7 @@ PAGES = {page.stem: page for page in sorted(TUTORIALS.glob("*.md")) if page.stem
 # These tutorials are the first section of their feature's page.
 PAGES |= {"records": ROOT / "docs/send/records.md", "cluster": ROOT / "docs/gateways/cluster.md"}
 PEERS = {"meters": ["postgresql"], "records": ["postgresql"], "engine": ["socat"]}
+MARKS = {"generator": [pytest.mark.long]}  # starts five programs, with the libraries of CAN and OPC UA
 STEP = re.compile(
     r"Press\sCtrl-(?P<key>[CZ])\sin\sterminal\s(?P<pressed>\d)"
     r"|(?:Save\sthis\sas\s`(?P<file>\S+)`:\s+|Terminal\s(?P<shown>\d)\sshows:\s+"
@@ -133,7 +134,7 @@ def follow_the_tutorial(directory):
 
 @pytest.mark.interop
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", PAGES)
+@pytest.mark.parametrize("name", [pytest.param(name, marks=MARKS.get(name, ())) for name in PAGES])
 def test_tutorial_produces_the_documented_output(name, tmp_path):
     for peer in ("mosquitto", "mosquitto_sub", "ip", *PEERS.get(name, ())):
         require(peer)
