@@ -122,34 +122,30 @@ class SheetWriter:
                 f"{text} {meter.point.unit}".strip(), f"{self.date(time)} {clock}".strip(), is_by_hand
             )
 
-        def end(value: float | None, time: str | None) -> SheetReading:
-            return next((old for key, old in olds if key == (value, time)), reading(value, time))
-
         convert, zone = meter.converter(), self._building.zone
         replacements = [
             item._replace(old_reading=convert(item.old_reading), reading=convert(item.reading))
             for item in entries
             if item.kind == "replaced"
         ]
-        used_ids = {item.id for item in used}
-        olds = [  # their time of day is unknown
-            (
-                (round(item.old_reading, DECIMALS), local_time(item.start_ns, zone)),
-                reading(item.old_reading, item.entry.day),
-            )
+        undated: dict[tuple[float | None, str | None], SheetReading] = {  # their time of day is unknown
+            (round(value, DECIMALS), local_time(at_ns, zone)): reading(value, item.entry.day)
             for item in replacements
-        ]
+            for value, at_ns in ((item.old_reading, item.start_ns), (item.reading, item.end_ns - 1))
+        }
         since = row.span.from_ if row.span else local_time(self._building.now_ns, zone)
-        count = _replaced_before(replacements, figure.first, figure.first_time or since)
-        until = _replaced_before(replacements, figure.last, figure.last_time or since)
-        first, lines = end(figure.first, figure.first_time), []
+        ends = (figure.first, figure.first_time), (figure.last, figure.last_time)
+        first, last = (undated.get(end) or reading(*end) for end in ends)
+        count, until = (_replaced_before(replacements, value, time or since) for value, time in ends)
+        lines, used_ids = [], {item.id for item in used}
         for index, item in enumerate(replacements[count:until], start=count):
             if item.id in used_ids:
-                if first != (old := olds[index][1]):  # otherwise, the old meter was another tenant's
-                    lines.append(SheetMeter(self._number(meter, replacements, index), first, old))
+                old = reading(item.old_reading, item.entry.day)
+                lines.append(SheetMeter(self._number(meter, replacements, index), first, old))
                 first, count = reading(item.reading, item.entry.day), index + 1
-        last = end(figure.last, figure.last_time)
         lines.append(SheetMeter(self._number(meter, replacements, count), first, last))
+        # A meter of which the figure has a single reading was not in use during it.
+        lines = [line for line in lines if line.first != line.last] or lines[-1:]
         label = row.description.removeprefix(row.tenant).removeprefix(", ")
         ratio = f"{meter.ratio:g}".replace(".", self._words["decimal-mark"]) if meter.ratio != 1 else ""
         amounts = self._amount(figure, row.unit), self._amount(row.previous, row.unit)
