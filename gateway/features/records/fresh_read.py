@@ -14,6 +14,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.core.values.raw_conversion import has_null
 from gateway.features.records.plan import Column
 
 # Not the device's current value: none at all, an old one, or one that an operator entered or froze.
@@ -37,6 +38,11 @@ class Sample(NamedTuple):
     def is_invalid(self) -> bool:
         """Whether the device has an unusable value, such as NaN. Another read would find the same."""
         return bool(self.quality & _OF_VALUE) and q.of_value(self.quality) & ~_OF_VALUE == q.BAD
+
+    @property
+    def has_invalid_part(self) -> bool:
+        """Whether the value, or an element, member or character of it, is invalid."""
+        return bool(self.quality & q.INVALID) or (isinstance(self.value, list) and has_null(self.value))
 
     @property
     def is_disabled(self) -> bool:

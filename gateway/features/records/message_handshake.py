@@ -36,12 +36,14 @@ def _is_retained(moment: Moment) -> bool:
 def _unusable(plan: RecordPlan, record: WaitingRecord) -> list[Sample]:
     pairs = zip(plan.fields, record.samples, strict=True)
     samples = [sample or ABSENT for field, sample in pairs if field.reads]
-    return [sample for sample in samples if sample.quality & (q.BAD | MANUAL)]
+    return [sample for sample in samples if sample.has_invalid_part or sample.quality & (q.BAD | MANUAL)]
 
 
 def _is_complete(plan: RecordPlan, record: WaitingRecord) -> bool:
     """Return whether a record has all that the device can give. That includes invalid values."""
-    return all(sample.is_invalid for sample in _unusable(plan, record))
+    return all(
+        sample.is_invalid or not sample.quality & (q.BAD | MANUAL) for sample in _unusable(plan, record)
+    )
 
 
 class _Acknowledger(Recorder):
@@ -254,7 +256,9 @@ class MessageHandshake(MessageRecorder):
         elif self._is_newest and (before is not None or self.level):
             self._acknowledger.is_open = self._is_saved_open = True
         if not self._is_newest and self._repeats_record(trigger, message, samples):
-            self._acknowledger.on_repeated(is_incomplete=None in (self._state.recorded or {}).values())
+            values = [Sample(value, q.GOOD) for value in (self._state.recorded or {}).values()]
+            is_incomplete = any(s.value is None or s.has_invalid_part for s in (*values, *samples.values()))
+            self._acknowledger.on_repeated(is_incomplete=is_incomplete)
         if not self._is_newest:  # a late message that shows the acknowledgement has had its record
             return fires and not self._is_acknowledged(message, trigger)
         self._acknowledger.expect(None)

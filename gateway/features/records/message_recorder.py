@@ -399,7 +399,7 @@ class MessageRecorder:
         failures = [
             f"{field.column.point.name} is {'missing' if sample == ABSENT else q.describe(sample.quality)}"
             for field, sample in zip(self.plan.fields, samples, strict=True)
-            if field.reads and sample.quality & (q.BAD | MANUAL)
+            if field.reads and (sample.has_invalid_part or sample.quality & (q.BAD | MANUAL))
         ]
         if failures:
             self.progress.counts.incomplete_total += 1

@@ -197,7 +197,7 @@ class Reader:
         for source in sources:
             absent = [missing[column] for column in source.reads if column in missing]
             sample = absent[0] if absent else self._sample(read, source)
-            if source.reads and not sample.is_current:
+            if source.reads and (sample.has_invalid_part or not sample.is_current):
                 failures.setdefault(source.column.point.name, f"is {q.describe(sample.quality)}")
             samples.append(Sample(sample.value, q.of_value(sample.quality)))
         texts = [f"{name} {failure}" for name, failure in failures.items()]

@@ -29,6 +29,23 @@ async def test_an_invalid_value_is_stored_as_null_and_acknowledged(rig):
     assert "a record is incomplete: press/force is bad/invalid" in rig.status.problem
 
 
+@pytest.mark.parametrize(
+    ("value", "quality", "has_failed"),
+    [
+        ([None, 1.0], q.UNCERTAIN | q.INVALID, True),
+        ([None, 1.0], q.UNCERTAIN, True),
+        ({"x": None}, q.UNCERTAIN | q.INVALID, True),
+        ([2.0, 1.0], q.UNCERTAIN, False),
+    ],
+)
+@with_rig(**ACK, **FAILURE)
+async def test_an_invalid_part_of_a_value_makes_the_record_incomplete(rig, value, quality, has_failed):
+    rig.plc.quality["force"] = quality
+    await rig.set(force=value, done=True)
+    assert (rig.records, rig.plc.memory["ack"]) == ([(0, value)], True)
+    assert (rig.plc.memory["failed"], rig.status.incomplete_total) == (has_failed, has_failed)
+
+
 @with_rig(**ACK)
 async def test_an_invalid_value_of_an_earlier_part_is_not_stored(rig):
     rig.plc.quality["force"] = INVALID
