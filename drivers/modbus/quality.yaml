@@ -132,6 +132,9 @@ faults:
   reconnect with backoff: {status: done, proof: [tests/aio/test_endpoint.py, tests/drivers/modbus/polling/test_driver_interop.py]}
   a dead device does not slow the others: {status: done, proof: [tests/drivers/modbus/polling/test_driver.py]}
   retries use the free time, and delay no pulse or heartbeat: {status: done, proof: [tests/drivers/modbus/polling/test_retries.py]}
+  a command never waits for a retry: {status: todo, kind: defect, why: "it can wait one `timeout` for a retry that is in flight"}
+  no retry delays a heartbeat after a late response: {status: todo, kind: defect, why: "each silent device then gets its whole timeout once, because a slow one could otherwise never return"}
+  quick retries on a line without gaps of 200 ms: {status: todo, kind: not-planned, why: "responding devices keep their scan rate, so the silent ones share one retry in 30 timeouts"}
   with three of 32 slaves dead on one serial line, the others keep 95 % of their rate: {status: done, proof: [tests/drivers/modbus/test_line_sharing.py]}
   frames that an adapter delivers in chunks: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_chunks.py]}
   an echo that follows noise: {status: done, proof: [tests/drivers/modbus/wire/test_wire_line_echo.py]}

@@ -23,7 +23,7 @@ class SharedLinkState:
 
     __slots__ = (
         "_has_recovered", "_rested_ns", "_share_ns", "deadline_ns", "devices", "drops_absent",
-        "has_responded", "silent",
+        "has_responded", "lacks_gap", "silent",
     )  # fmt: skip
 
     def __init__(self, *, drops_absent: bool = False) -> None:
@@ -35,6 +35,7 @@ class SharedLinkState:
         self.has_responded = False  # whether any device on the link has ever responded
         self.deadline_ns: int | None = None  # when to call `grant_retry`
         self.devices: Final[dict[str, DeviceHealth]] = {}  # those whose timeouts hold the line
+        self.lacks_gap = False  # the last call of `grant_retry` found a retry due, and no free time for it
         self._rested_ns = 0  # from when a retry may use free time
         self._share_ns = 0  # from when a retry may delay scans
         self._has_recovered = False  # a device is back, so the next one probably is too
@@ -44,6 +45,7 @@ class SharedLinkState:
 
         `free_until_ns()` returns the time by which a retry must end, so that no other device loses a scan.
         """
+        self.lacks_gap = False
         if self.deadline_ns is None or now_ns < self.deadline_ns:
             return None
         silent = [device for device in self.devices.values() if device.is_demoted]
@@ -57,7 +59,7 @@ class SharedLinkState:
             has_others = len(silent) < len(self.devices)
             due_ns = max(device.due_ns, self._rested_ns if has_others else 0)
             if now_ns < due_ns or (now_ns < self._share_ns and free_until_ns() < now_ns + device.cost_ns):
-                self.deadline_ns = max(due_ns, now_ns + GRID_NS)
+                self.deadline_ns, self.lacks_gap = max(due_ns, now_ns + GRID_NS), now_ns >= due_ns
                 return None
         device.retry_at_ns, device.due_ns = 0, now_ns + device.cost_ns
         self.record_timeout(device.due_ns, device.cost_ns)

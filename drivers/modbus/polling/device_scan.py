@@ -34,6 +34,7 @@ BUSY_WAIT_NS: Final = 100_000_000
 REJECTED_RETRY_FIRST_NS: Final = 5_000_000_000
 # maximum delay if the read used to work, otherwise `PROBE_INTERVAL_NS`
 REJECTED_RETRY_MAX_NS: Final = 60_000_000_000
+_SLOWEST_FOR_NS: Final = 60_000_000_000  # how long a device's slowest response is remembered
 
 _LOST: Final = q.BAD | q.COMM_LOST
 _BUSY: Final = frozenset({ExceptionCode.ACKNOWLEDGE, ExceptionCode.SERVER_DEVICE_BUSY})
@@ -101,6 +102,16 @@ class Device:
         self.attempts: Final = attempts
         self.scans: list[Scan] = []
         self.is_lost = False  # the device is unresponsive and all its values are bad
+        self.responded_ns = 0  # when it last responded to a read
+        self.slowest_ns = 0  # its longest response time of late
+        self.brief_ns = 0  # the timeout of its current retry if that is a brief one; see `Retries`
+        self._slowest_until_ns = 0
+
+    def record_response(self, sent_ns: int, received_ns: int) -> None:
+        """Record the time of a response, and how long it took."""
+        self.responded_ns = received_ns
+        if received_ns - sent_ns > self.slowest_ns or received_ns > self._slowest_until_ns:
+            self.slowest_ns, self._slowest_until_ns = received_ns - sent_ns, received_ns + _SLOWEST_FOR_NS
 
     @property
     def timeout_ns(self) -> int:
@@ -138,7 +149,7 @@ class Device:
 
     def on_reconnect(self) -> None:
         """Allow an immediate retry after a reconnect."""
-        self.health.retry_at_ns = 0
+        self.health.retry_at_ns = self.brief_ns = 0
 
 
 class Scan:
@@ -219,6 +230,7 @@ class Scan:
             job.block.decode_response(event.data)
             if not self.first_ns:
                 self.first_ns = event.received_ns
+            self.device.record_response(job.sent_ns, event.received_ns)
             adaptive_timeout = self.device.adaptive_timeout
             # after a retry it is unclear which attempt was answered
             if adaptive_timeout is not None and job.attempts == 1:
@@ -239,6 +251,14 @@ class Scan:
         if isinstance(event, Lost):
             self.aborted = _LOST
             return self.skip(job, _LOST)
+        return self._handle_failure(job, event, now_ns)
+
+    def _handle_failure(self, job: ReadJob, event: Event, now_ns: int) -> NextStep:
+        """Handle a timeout, or a response that does not fit its request."""
+        if isinstance(event, TimedOut) and self.device.brief_ns and self.device.health.is_demoted:
+            # This proves nothing, so the device keeps its turn for a whole timeout.
+            self.device.health.retry_at_ns = self.device.health.due_ns
+            return self._retry_or_abort(job, is_now=False)
         if isinstance(event, TimedOut):
             reason = event.describe(f"{self.device.timeout_ns // 1_000_000} ms")
             if self.device.adaptive_timeout is not None:

@@ -119,6 +119,20 @@ class RequestQueue:
         for job in jobs:
             bisect.insort(self._delayed, (at_ns, job), key=lambda delayed: delayed[0])
 
+    def prefer_responding(self) -> None:
+        """After a timeout, move the reads of the devices that responded last to the front.
+
+        Devices that have just failed go last. They cannot starve, because later reads queue behind them.
+        """
+
+        def rank(job: ReadJob) -> tuple[bool, int]:
+            device = job.scan.device
+            return (True, 0) if device.health.consecutive_failures else (False, -device.responded_ns)
+
+        reads = sorted(self._reads, key=rank)
+        self._reads.clear()
+        self._reads.extend(reads)
+
     def drain_reads(self) -> list[ReadJob]:
         """Remove and return all queued reads, and discard identification requests.
 

@@ -19,7 +19,7 @@ from drivers.modbus.polling.identify import IdentityInquiry
 from drivers.modbus.polling.link_load import LinkLoad
 from drivers.modbus.polling.request_queue import YIELD_TO_COMMAND_NS, ConnectionPhase, RequestQueue
 from drivers.modbus.polling.scan import BlockRead
-from drivers.modbus.wire.client import Event, Response
+from drivers.modbus.wire.client import Event, Response, TimedOut
 from gateway.aio.endpoint import Endpoint, LinkState
 from gateway.core import quality as q
 from gateway.core.batch import PART_NS, Batch, ScanPart
@@ -265,6 +265,8 @@ class Scanning:
             self._complete(scan, now_ns)
         else:
             self.continue_scan(scan, verdict, now_ns)
+        if event.__class__ is TimedOut:
+            self._queue.prefer_responding()
 
     def continue_scan(self, scan: Scan, verdict: NextStep, now_ns: int) -> None:
         if verdict.is_complete:

@@ -7,6 +7,7 @@ from itertools import pairwise
 
 import pytest
 
+from drivers.modbus.wire import rtu
 from gateway.core.command import Outcome
 from tests.drivers.modbus.gateway_rig import in_virtual_time, running
 from tests.drivers.modbus.rig import MS, Plc, Rig, S, driven
@@ -23,7 +24,7 @@ def site(units: int, *, every: str = "", link: str = "", first: str = "") -> str
     ]
     scan = f"scan: {{normal: {every}}}\n" if every else ""
     return (
-        f"{scan}links: {{plc: {{driver: modbus, host: 127.0.0.1, {link}}}}}\n"
+        f'{scan}links: {{plc: {{driver: modbus, host: "127.0.0.1:502", {link}}}}}\n'
         f"devices:\n  d1: {{link: plc, unit: 1, {first}{tags}}}\n{''.join(devices)}"
     )
 
@@ -48,7 +49,7 @@ def test_meters_are_read_soon_after_a_power_cut(every, returning, within_s):
     async def script(rig: Rig) -> None:
         await asyncio.sleep(59.9)
         rig.plc.silent = set(range(11, 31))
-        await asyncio.sleep(70)
+        await asyncio.sleep(80)
         rig.plc.asked.clear()
         await asyncio.sleep(60)
         assert good(rig) == set(range(1, 11))
@@ -60,7 +61,7 @@ def test_meters_are_read_soon_after_a_power_cut(every, returning, within_s):
     driven(site(30, every=f"{every}s"), script, plc=meters(30))
 
 
-@pytest.mark.parametrize("every", ["200ms", "continuous"])
+@pytest.mark.parametrize("every", ["50ms", "continuous"])
 def test_a_line_without_free_time_gives_silent_devices_a_thirtieth(every):
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)
@@ -74,6 +75,78 @@ def test_a_line_without_free_time_gives_silent_devices_a_thirtieth(every):
         assert good(rig) == {1, 2, 3, 4}
 
     driven(site(4, every=every), script, plc=meters(4, delay_s=0.04))
+
+
+class RtuMeters(Plc):
+    """Meters behind a transparent converter. Each holds its own unit number."""
+
+    def __init__(self) -> None:
+        super().__init__(*range(1, 10))
+        self.delays_s = dict.fromkeys(self.registers, 0.025)
+        for unit, registers in self.registers.items():
+            registers[0] = unit
+
+    def _on_data(self, wire, data: bytes) -> None:
+        unit, pdu = data[0], data[1:-2]
+        self.asked.append((now_ns(), unit, pdu))
+        if unit not in self.silent:
+            wire.feed_later(rtu.encode(unit, self.respond(unit, pdu)), self.delays_s[unit])
+
+
+def with_one_scanned(every: str) -> str:
+    return site(9, link="transport: rtu_over_tcp").replace("write: {}}", f"write: {{}}, scan: {every}}}")
+
+
+def longest_gap_ns(rig: Rig) -> int:
+    times = [at for at, unit, pdu in rig.plc.asked if unit == 1 and pdu[0] == 3]
+    return max(later - sooner for sooner, later in pairwise(times))
+
+
+@pytest.mark.parametrize("silent_from_s", [0, 2])
+@pytest.mark.parametrize("every_ms", [200, 500])
+def test_a_meter_is_read_within_seconds_beside_a_fast_scan(every_ms, silent_from_s):
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(silent_from_s)
+        rig.plc.silent = set(range(2, 10))
+        await asyncio.sleep(45)
+        rig.plc.asked.clear()
+        await asyncio.sleep(30)
+        scans = [at for at, unit, pdu in rig.plc.asked if unit == 1 and pdu[0] == 3]
+        assert len(scans) >= (30_000 - 1000) // every_ms, "only one whole timeout delays scans"
+        for unit in (2, 6):
+            rig.plc.silent.remove(unit)
+            await asyncio.sleep(7.5)
+            assert unit in good(rig)
+
+    driven(with_one_scanned(f"{every_ms}ms"), script, plc=RtuMeters())
+
+
+def test_a_meter_that_returns_slower_gets_a_whole_timeout_and_no_more_brief_ones():
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(2)
+        rig.plc.silent = {2}
+        await asyncio.sleep(20)
+        rig.plc.asked.clear()
+        rig.plc.silent, rig.plc.delays_s[2] = set(), 0.7
+        for _ in range(350):
+            await asyncio.sleep(0.1)
+            if 2 in good(rig):
+                break
+        assert (2 in good(rig), len(rig.plc.times(2))) == (True, 2)
+        assert all(value in {None, int(name[1])} for _, name, value, _ in rig.shown.history if "/v" in name)
+
+    driven(with_one_scanned("500ms"), script, plc=RtuMeters())
+
+
+def test_a_responding_device_goes_before_those_that_have_just_timed_out():
+    async def script(rig: Rig) -> None:
+        await asyncio.sleep(7.5)
+        rig.plc.silent = set(range(2, 10))
+        await asyncio.sleep(40)
+        assert good(rig) == {1}
+        assert longest_gap_ns(rig) < 2.5 * S
+
+    driven(with_one_scanned("1s"), script, plc=RtuMeters())
 
 
 def test_a_device_alone_on_its_link_does_not_wait_for_others():
