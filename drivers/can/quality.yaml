@@ -118,6 +118,8 @@ j1939:
   full NMEA 2000: {status: todo, kind: not-planned, why: "sending fast packets, group functions, repeating fields and a table of its PGNs are not implemented; short proprietary fast packets need fast_packet: true"}
   the kernel's J1939 stack as the peer, with short and long messages in both directions: {status: done, proof: [tests/drivers/can/test_linux_guest.py]}
   J1939-22 on CAN FD: {status: todo, kind: not-planned, why: "it packs several messages into one frame; the project knows of no device that uses it"}
+  starting and stopping a generator: {status: todo, kind: not-planned, why: "no public source gives such a message; use the controller's Modbus map"}
+  a second source for a generator's power, current and energy: {status: todo, kind: missing-test, why: "their layouts rest on canboat alone"}
 
 recordings:
   candump log, asc, blf and trc files, as saved by users and programs: {status: done, how: "reading and writing are both tested, also against python-can", proof: [tests/drivers/can/recording/test_recording.py]}

@@ -80,6 +80,7 @@ controlling station:
   redundancy groups with a third-party station: {status: todo, kind: missing-test, why: "c104 does not support redundancy groups as a station"}
   a station that silently switches its data to another client: {status: done, how: "after t3 without traffic the gateway sends an S frame, and stations based on lib60870 then close the connection; tested in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
   an additional interrogation after delayed data: {status: done, proof: *driver}
+  a station that is back is read within seconds: {status: todo, kind: defect, why: "IEC 101 has its own retry rule for silent stations, and a failed interrogation is repeated only after a minute"}
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
   test, reset process, read and parameters with `gateway probe iec104`: {status: done, how: "for parameters only the frames are checked, because c104 does not accept parameters", proof: *probe}
   finding tags in the console: {status: done, how: "against c104; events are not acknowledged", proof: [tests/drivers/iec104/test_iec104_browse.py]}

@@ -30,6 +30,7 @@ reading:
   devices that connect to the gateway, UDP, TLS: {status: todo, kind: not-planned, why: "not implemented"}
   detecting a dead connection within a minute: {status: done, proof: [tests/aio/test_dead_connections.py]}
   fewer keep-alive probes on a metered line: {status: todo, kind: not-planned, why: "the interval is fixed at 30 s"}
+  silent devices are retried in the free time, as in other drivers: {status: todo, kind: defect, why: "the driver has its own rule: a silent device leaves a shared link to the others for five timeouts"}
   keeping the connection while a reload changes the link's devices:
     {status: done, proof: [tests/drivers/text/test_text_reload.py, tests/system/reloads/test_reload_message_links.py]}
   lines that wait for storage when the link stops:

@@ -123,6 +123,7 @@ served addresses:
 records and rows:
   the row of a long scan that a crash interrupts is listed as a loss: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_the_row_of_a_scan_that_a_crash_interrupts_is_listed]}
   a record's handshake pauses at an acknowledgement that no gateway wrote: {status: done, proof: &downloads [tests/runtime/test_record_downloads.py]}
+  a record's `failure` is written while its trigger cannot be seen: {status: todo, kind: defect, why: "the gateway does not know then that a record is due, so the PLC needs a timeout of its own"}
   a reinitialised block makes no record: {status: done, proof: *downloads}
   a record's handshake notices every download that moves its tags:
     status: exempt
