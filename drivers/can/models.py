@@ -126,7 +126,7 @@ class CanLink(J1939LinkKeys, Link):
     )
     database_encoding: Text | None = Field(
         None,
-        description="Code page of the databases that are not Unicode, such as gbk or shift_jis. Default: "
+        description="Code page of the databases that are not Unicode, such as gbk or cp932. Default: "
         "windows-1252.",
     )
     protocol: Literal["j1939"] | None = Field(

@@ -13,6 +13,7 @@ class SlmpPlugin(DriverPlugin):
 
     models = lazy_part("drivers.slmp.models:MODELS")
     client = lazy_part("drivers.slmp.assemble:LinkPlan")
+    cases = lazy_part("drivers.slmp.cases")
     explain = lazy_part("drivers.slmp.explain")
     probe = lazy_part("drivers.slmp.tools.commands:probe")
     simulate = lazy_part("drivers.slmp.tools.commands:simulate")

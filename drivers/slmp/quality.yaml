@@ -20,7 +20,8 @@ reading:
   the end codes and the mode register of a real CPU: {status: todo, kind: missing-test, why: "they follow published tables and measurements; virtual-plc has its own"}
   ASCII code, UDP, the 1E and 4E frames, other stations, and remote passwords: {status: todo, kind: not-planned, why: "not implemented"}
   long timers and counters, buffer memory, and labels without a device: {status: todo, kind: not-planned, why: "the program can copy them to a register"}
-  Find tags, and test cases for maps: {status: todo, kind: not-planned, why: "not implemented"}
+  test cases for maps: {status: done, proof: [tests/drivers/slmp/test_gx_works_import.py]}
+  Find tags: {status: todo, kind: not-planned, why: "not implemented"}
 
 writing:
   a write changes only its own bits, and takes one request: {status: done, proof: *driver}

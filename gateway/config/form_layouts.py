@@ -15,7 +15,7 @@ from gateway.config.form_hints import (
 
 _ATTRIBUTES_HELP: Final = "Your own names and values for topics and filters, such as area → hall1."
 _LIMITS: Final = ("high", "low", "high_high", "low_low")
-_ENCODINGS: Final = ("utf-8", "utf-16", "windows-1252", "windows-1251", "gbk", "shift_jis")
+_ENCODINGS: Final = ("utf-8", "utf-16", "windows-1252", "windows-1251", "gbk", "cp932")
 
 SCALE_PARTS: Final = (
     FormHints(title="Factor"),

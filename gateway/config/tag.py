@@ -107,7 +107,7 @@ class Tag(Model):
     )
     encoding: EncodingKey | None = Field(
         None,
-        description="Encoding of text: `utf-8`, `windows-1252`, `gbk`, `shift_jis` and so on. The default "
+        description="Encoding of text: `utf-8`, `windows-1252`, `gbk`, `cp932` and so on. The default "
         "depends on the driver.",
     )
     expr: Text | None = Field(

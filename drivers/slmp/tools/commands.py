@@ -18,7 +18,7 @@ _SERIES: Final = click.Choice(get_args(Series), case_sensitive=False)
 @click.argument("words", metavar="[LINK] [REQUEST]", nargs=-1)
 @click.option("--series", type=_SERIES, help="Series of the CPU. Required with HOST:PORT.")
 @click.option("--type", "data_type", metavar="TYPE", help="Data type, such as DINT or 'STRING(20)'.")
-@click.option("--encoding", metavar="NAME", help="Encoding of a STRING, such as shift_jis. Default: ascii.")
+@click.option("--encoding", metavar="NAME", help="Encoding of a STRING, such as cp932. Default: ascii.")
 @click.option("--timeout", help="Response timeout, such as 5s.")
 @click.option("--yes", "is_sure", is_flag=True, help="Write without asking for confirmation.")
 @kit.json_option

@@ -75,7 +75,7 @@ def _invalid(value: object) -> tuple[float | str, ...]:
 
 def _encoding(name: str) -> str:
     if not is_encoding(name):
-        raise fault(format_value(name), "an encoding such as utf-8, windows-1252, latin-1, gbk or shift_jis")
+        raise fault(format_value(name), "an encoding such as utf-8, windows-1252, latin-1, gbk or cp932")
     return name
 
 

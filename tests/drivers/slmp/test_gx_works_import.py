@@ -3,7 +3,10 @@
 import pytest
 
 from drivers.slmp.tools import gx_works
+from gateway.cli.importing import render_files, validate_files
+from gateway.config.mapfiles.maps import load_map
 from gateway.core.errors import ConfigError
+from gateway.pipeline.maps.device_cases import compile_test_map, run_cases
 from gateway.pipeline.plan.tables.spreadsheet import workbook
 from tests.config.imports.import_rig import ImportSite
 from tests.drivers.slmp.gx_works_exports import COMMENTS, LABELS, export
@@ -91,3 +94,29 @@ def test_the_command_writes_a_valid_site_without_writable_tags(tmp_path):
     site.create("gxworks lathe.csv --host 127.0.0.1:5000 --series iQ-F", LABELS.decode("utf-16"))
     tags = site.load().devices["lathe"].tags
     assert {name: tag.point.writable for name, tag in tags.items()} == dict.fromkeys(TAGS, False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("data", [LABELS, COMMENTS], ids=["labels", "comments"])
+def test_an_import_without_a_host_is_a_valid_map(data):
+    files = render_files(gx_works.read(data, "lathe.csv"), driver="slmp")
+    assert (list(files), validate_files(files)) == (["maps/lathe.yaml"], [])
+
+
+@pytest.mark.slow
+def test_an_imported_map_can_be_given_cases(tmp_path):
+    rows = "VAR_GLOBAL|f|REAL|D100", "VAR_GLOBAL|bit|BOOL|D101.D", "VAR_GLOBAL|x|BOOL|X11"
+    draft = gx_works.read(export("Class|Label Name|Data Type|Device", *rows), "lathe.csv")
+    (text,) = render_files(draft, driver="slmp").values()
+    given = 'example: computed, given: {D100: "0000 c03f", X10: "02"}'
+    (path := tmp_path / "lathe.yaml").write_text(
+        f"{text}\ncases:\n  - {{name: right, {given}, expect: {{f: 1.5, bit: true, x: true}}}}\n"
+        f"  - {{name: wrong, {given}, expect: {{f: 2.5}}}}\n"
+    )
+    (failure,) = run_cases(compile_test_map(load_map(path)))
+    assert "f = 1.5" in str(failure)
+
+
+def test_windows_japanese_is_read_as_cp932():
+    data = "Device Name,Comment\nX0,①起動\n".encode("cp932")
+    assert [tag["description"] for tag in imported(data, encoding="cp932")[0].values()] == ["①起動"]
