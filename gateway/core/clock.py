@@ -62,3 +62,11 @@ class TrustedClock:
     def is_synchronised(self) -> bool:
         """Return True: this clock is always trusted."""
         return True
+
+
+def wall_ns_at(clock: Clock, monotonic_ns: int) -> int:
+    """Return the wall time of a recent monotonic time.
+
+    The process can be held up between two readings, so the clocks' difference is the median of three.
+    """
+    return monotonic_ns + sorted([clock.wall_ns() - clock.monotonic_ns() for _ in range(3)])[1]

@@ -7,7 +7,7 @@ from datetime import UTC
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from gateway.core.clock import Clock
+from gateway.core.clock import Clock, wall_ns_at
 from gateway.core.pair.duty import Duty, OutputGate
 from gateway.core.point import Layout
 from gateway.pipeline.delivery.counters import CounterStore
@@ -90,7 +90,7 @@ class WindowState:
         engine = TimeWindows if self._gate.duty is Duty.SINGLE else PairedWindows
         windows = engine(
             compiled.windows or WindowPlan(zone=UTC),
-            wall_ns=clock.wall_ns(),
+            wall_ns=wall_ns_at(clock, now_ns),
             monotonic_ns=now_ns,
             is_synchronised=compiled.site.journal.unsynchronised != "mark" or clock.is_synchronised(),
             counts=saved,

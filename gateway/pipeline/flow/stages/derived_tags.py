@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from gateway.core.batch import Batch, BatchCause
-from gateway.core.clock import Clock
+from gateway.core.clock import Clock, wall_ns_at
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Receipt
 from gateway.pipeline.flow.calculated.counters import Count
@@ -346,7 +346,7 @@ class DerivedTags:
             self._put(self.calculated.stop_waiting(now_ns))  # also while blocked: its readings were accepted
             self._after_calculation()
             if not self._hub.is_blocked():
-                self._advance_calculated(self.calculated, self._clock.wall_ns(), now_ns)
+                self._advance_calculated(self.calculated, wall_ns_at(self._clock, now_ns), now_ns)
         if self.windows is not None and self.windows.deadline_ns() <= now_ns:
             self._advance_windows(now_ns)
 
@@ -385,8 +385,8 @@ class DerivedTags:
 
     def _advance_windows(self, now_ns: int) -> None:
         if self.windows is not None and not self._hub.is_blocked():
-            is_synchronised = not self._hub.clock_quality()
-            for result in self.windows.due(self._clock.wall_ns(), now_ns, is_synchronised=is_synchronised):
+            wall_ns, is_synchronised = wall_ns_at(self._clock, now_ns), not self._hub.clock_quality()
+            for result in self.windows.due(wall_ns, now_ns, is_synchronised=is_synchronised):
                 self._put_window_result(result)
             if self._spans is not None:
                 self._put(self._spans.flush(self._clock.wall_ns(), now_ns))
