@@ -41,7 +41,7 @@ OVERFLOW = """() => [document.documentElement, ...document.querySelectorAll("dia
 PATHS = [*(page.path for page in all_parts().pages), "/trends?tag=oven/sp"]
 DARK_PATHS = PATHS[::4]
 OPENS_DIALOG = re.compile(r"…$|^Add (?!tags$)\w|^New dashboard$")
-OPENS_BROWSER_DIALOG = {"New file …", "Restart gateway …"}
+OPENS_BROWSER_DIALOG = {"New file …", "Print …", "Restart gateway …"}
 
 
 @pytest.fixture(scope="module")
