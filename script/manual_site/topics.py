@@ -13,6 +13,7 @@ from script.manual_site.pages import Manual
 
 TOPICS: Final = {
     "alarm": "docs/operate/alarms.md#conditions",
+    "bills": "docs/operate/consumption.md#sheets",
     "commands": "docs/send/commands.md",
     "devices": "docs/connect/commissioning.md",
     "documents": "docs/hospitals/documents.md#routes",
