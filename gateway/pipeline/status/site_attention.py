@@ -85,9 +85,6 @@ def _causes_of(verdict: Verdict, *, has_losses: bool) -> Iterator[_Ranked]:
         yield _Rank.DEGRADED, _component_cause(verdict, "the list of data losses cannot be saved")
     elif facts.id == _JOURNAL:
         yield _Rank.DATA_AT_RISK, _component_cause(verdict, f"the journal is {verdict.state.value}")
-    elif verdict.state is ComponentState.DOWN and facts.only_device not in {"", *facts.outages}:
-        name = facts.only_device  # it responds, for example with another layout
-        yield _Rank.DOWN, AttentionCause(kind="device", name=name, text=f"{name} has no good value")
     elif verdict.state is ComponentState.DOWN:
         yield _Rank.DOWN, _device_cause(facts.only_device) if facts.only_device else _component_cause(verdict)
     else:

@@ -260,12 +260,3 @@ def test_invalid_entries(tmp_path, old, new, message):
     (tmp_path / "gateway.yaml").write_text(HEAD + SITE.replace(old, new))
     with pytest.raises(ConfigError, match=message):
         load(tmp_path, kinds())
-
-
-@pytest.mark.slow
-@in_virtual_time
-async def test_a_controller_with_another_layout_is_not_called_silent(tmp_path):
-    async with plant(tmp_path, SITE.replace(", covers: DB10", "")) as (gateway, plc):
-        download(plc)
-        await asyncio.sleep(40)
-        assert gateway.status.status().attention.causes[0].text == "d has no good value"
