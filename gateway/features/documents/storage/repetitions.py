@@ -52,6 +52,14 @@ class Repetitions:
         self.count += not names
         return names
 
+    def is_deleted_object(
+        self, document: Document, stream: str, *, fields: Mapping[str, str], deleted_upto: Position
+    ) -> bool:
+        """Return whether a duplicate is an object, which queries can retrieve, whose record is deleted."""
+        identity = _identity(document, fields)
+        entries = (self._recent.get((identity, name)) for name in (stream, stream_name(())))
+        return OBJECT_ID in fields and not any(entry and entry[1] > deleted_upto for entry in entries)
+
     def rejected_id(self, document: Document, name: str, *, fields: Mapping[str, str]) -> Position | None:
         """Return the ID under which a destination last rejected the same document, or None."""
         entry = self._recent.get((_identity(document, fields), name + REFUSED))

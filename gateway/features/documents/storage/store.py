@@ -267,7 +267,8 @@ class DocumentStore:
         The same bytes for the same destinations and called AE title within `repeated_within_ns` are a
         duplicate from a sender that missed the acknowledgement. A duplicate gets a receipt, but is stored
         again only for destinations that rejected, discarded or missed it, and for those in `repeat_to`.
-        A duplicate or a resent document takes the place of its dead letter.
+        A duplicate or a resent document takes the place of its dead letter. A duplicate of a deleted object
+        is stored again even if no destination needs it.
 
         An optional destination with a full queue misses the document if another destination gets it, or if
         `may_miss` is true. With `ignores_max`, no queue is full.
@@ -285,7 +286,7 @@ class DocumentStore:
         if missing is not None and repeat_to:
             missing = tuple(name for name in names if name in missing or name in repeat_to)
         replaces = self.missed.find_content(missing, document.digest) if missing else ()
-        if missing:
+        if missing is not None and (missing or self._is_deleted_object(document, stream, fields)):
             may_miss = any(queue.name not in missing and not queue.is_internal for queue in queues)
             note = exclusion_note({*excluded_by(note), *names} - {*missing})  # a rollback must not add them
             names, queues = missing, [self.queues.require(name) for name in missing]
@@ -333,6 +334,10 @@ class DocumentStore:
             },
         )
         return self.append(stored)
+
+    def _is_deleted_object(self, document: Document, stream: str, fields: Mapping[str, str]) -> bool:
+        deleted_upto = self.journal.segments(LANE)[0].after
+        return self.repetitions.is_deleted_object(document, stream, fields=fields, deleted_upto=deleted_upto)
 
     def next_position(self) -> Position:
         """Return the position of the next record."""

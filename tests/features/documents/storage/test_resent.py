@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gateway.core.errors import StorageFull
+from gateway.features.documents.records import LANE
 from gateway.features.documents.storage.store import Destination, DocumentSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import BOTH, Bench, deliver, message
@@ -124,3 +125,19 @@ def test_object_that_returns_to_an_earlier_version_is_not_a_duplicate(is_restart
         bench = restart(bench) if is_restarted else bench
         bench.put(text, fields={"SOPInstanceUID": uid}, repeated_within_ns=ALWAYS_NS)
     assert deliver(bench, "archive") == list("ABXAB")
+
+
+@pytest.mark.parametrize("is_object", [False, True])
+def test_a_duplicate_of_a_deleted_object_is_stored_once_more_but_not_forwarded(is_object: bool) -> None:
+    bench = Bench(FaultyFileSystem())
+    fields = {"SOPInstanceUID": "1"} if is_object else {}
+    for expected in (["A"], [], []):
+        for _ in range(2):
+            bench.put("A", fields=fields, repeated_within_ns=ALWAYS_NS)
+        assert [deliver(bench, name) for name in BOTH] == [expected, expected]
+        stored = [item.document.data for item in bench.store.documents()]
+        assert stored == ([b"A"] if is_object or expected else [])
+        bench.store.journal.seal(LANE)
+        for _ in range(3):
+            bench.maintain()
+        assert not list(bench.store.documents())
