@@ -186,6 +186,8 @@ server:
   broadcasts, listen only mode, event log, serial line counters: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   device identification split into responses of 253 bytes: {status: done, proof: [tests/drivers/modbus/wire/test_wire_respond.py]}
   allowed addresses, number of connections, idle timeout: {status: done, proof: [tests/aio/server/test_listener.py, tests/system/protocols/test_server_transports.py]}
+  idle connections of a host that has filled the server: {status: todo, kind: defect, why: "a host that fills the server in a burst and then stops keeps its idle connections for up to 10 minutes; other hosts get at most half of `connections` in addition"}
+  slow pollers while the server is full: {status: todo, kind: defect, why: "while the server is full, a client that polls less often than every 10 s can lose its connection before its second request"}
   no rejection prompts the client to retry a write: {status: done, how: "the server never returns exception 6; a rejection by the device or its driver gives exception 4", proof: [tests/drivers/modbus/wire/test_wire_respond.py, tests/drivers/modbus/wire/test_wire_line_server.py]}
   conversion by kind, shared registers, held values, tags that are only commands: {status: done, proof: [tests/drivers/modbus/serving/test_server_commands.py]}
   a step position in a register that it shares with other tags: {status: done, how: "check warns; a code that equals the position needs function 22, and is otherwise rejected", proof: [tests/conversions/test_shared_step.py]}
