@@ -40,6 +40,8 @@ from drivers.dicom.missing_objects import MissingObjects
 
 MIXED_STUDY: Final = "the objects of a study have different patient IDs"  # fits into an ErrorComment
 SEVERAL_ISSUERS: Final = "the patient ID has several issuers: name one, or a study"
+PARTLY_ISSUED: Final = "the patient ID occurs with and without an issuer: name a study"
+SEVERAL_BIRTH_DATES: Final = "the patient ID has several dates of birth: name a study"
 OTHER_PATIENT: Final = "the stored objects have another patient ID or issuer"
 INCOMPLETE: Final = "some accepted objects have been deleted or are unreadable"
 PATIENT_COUNTS: Final = tuple(f"NumberOfPatientRelated{unit}" for unit in ("Studies", "Series", "Instances"))
@@ -155,12 +157,18 @@ class IndexQueries:
         if issuer and issuers and issuer not in issuers:
             return Selection((), (), 0, OTHER_PATIENT)
         if not issuer and len(issuers) > 1:
-            return Selection((), (), 0, SEVERAL_ISSUERS)
+            return Selection((), (), 0, PARTLY_ISSUED if _only_value(issuers) else SEVERAL_ISSUERS)
         issuer = issuer or _only_value(issuers)
+        if not issuer and self._has_several_birth_dates(patient_id):  # two sites may use the same ID
+            return Selection((), (), 0, SEVERAL_BIRTH_DATES)
         objects = [location for location, patient in found if patient == (patient_id, issuer)]
         studies, stored = {item.study for item in objects}, (item.instance for item, _ in found)
         missing = self._missing.count_of_patient(patient_id, issuer, studies=studies, stored=stored)
         return Selection(objects, (), missing, "")
+
+    def _has_several_birth_dates(self, patient_id: str) -> bool:
+        where = Condition(f"{PATIENT_ID} = ? AND PatientBirthDate <> ''", (patient_id,))
+        return len(self._rows("DISTINCT REPLACE(PatientBirthDate, '.', '')", where).fetchall()) > 1
 
     def _rows(self, columns: Condition | str, where: Condition, rest: str = "") -> sqlite3.Cursor:
         sql, parameters = (columns, ()) if isinstance(columns, str) else columns

@@ -75,12 +75,12 @@ def _condition(name: str, text: str) -> Condition:
         return Condition(f"{column} IN ({', '.join('?' * len(several))})", several)
     if name in STUDY_LISTS:
         return Condition(" OR ".join([f"{column} GLOB ?"] * len(several)), tuple(map(_glob, several)))
-    if name in _DATES + _TIMES and (period := _RANGE.fullmatch(text.replace(":", ""))):
+    separator = "." if name in _DATES else ":"  # of the old forms 2026.01.11 and 10:15
+    if name in _DATES + _TIMES and (period := _RANGE.fullmatch(text.replace(separator, ""))):
         first, last = period.groups(default=period[1])
-        value = column
-        if name in _TIMES:  # 10:15 and 1015 are 101500.000000
-            digits = f"REPLACE({column}, ':', '')"
-            value = f"{digits} || SUBSTR('000000.000000', LENGTH({digits}) + 1)"
+        value = f"REPLACE({column}, '{separator}', '')"
+        if name in _TIMES:  # 1015 is 101500.000000
+            value = f"{value} || SUBSTR('000000.000000', LENGTH({value}) + 1)"
         # `~` sorts after digits, so that 2359 covers that whole minute
         return Condition(f"{column} <> '' AND {value} BETWEEN ? AND ?", (first, f"{last}~"))
     if name in _NUMBERS and _INTEGER.fullmatch(text):

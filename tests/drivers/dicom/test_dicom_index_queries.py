@@ -9,7 +9,14 @@ from itertools import islice
 import pytest
 
 from drivers.dicom.index import ObjectIndex
-from drivers.dicom.index_queries import MIXED_STUDY, OTHER_PATIENT, SEVERAL_ISSUERS, patient_key
+from drivers.dicom.index_queries import (
+    MIXED_STUDY,
+    OTHER_PATIENT,
+    PARTLY_ISSUED,
+    SEVERAL_BIRTH_DATES,
+    SEVERAL_ISSUERS,
+    patient_key,
+)
 from gateway.core.contracts.document_transport import ArchivedDocument
 from tests.drivers.dicom.generated_archive import UNIQUE, archive, expected, is_match, patient_of, queries
 from tests.support.declared_limits import reaches
@@ -152,6 +159,27 @@ def test_a_retrieval_never_mixes_patients_or_hides_a_contradiction(
     assert (selection.refusal or (len(selection.objects), len(selection.withheld))) == result
 
 
+@pytest.mark.parametrize(
+    ("issuers", "born", "refusal"),
+    [
+        (("", ""), "19990909", SEVERAL_BIRTH_DATES),
+        (("", ""), "1970.01.01", ""),
+        (("", ""), "", ""),
+        (("H1", "H1"), "19990909", ""),
+        (("H1", ""), "19700101", PARTLY_ISSUED),
+    ],
+)
+def test_a_patient_id_that_may_mean_two_people_retrieves_only_by_study(index_of, issuers, born, refusal):
+    index = index_of(
+        identified(number, "Z", issuers[number]) | {"PatientBirthDate": date}
+        for number, date in enumerate(["19700101", born])
+    )
+    selection = index.select("PATIENT", {"PatientID": "Z"})
+    assert (selection.refusal, len(selection.objects)) == (refusal, 0 if refusal else 2)
+    assert len(selection.refusal) <= 64  # the length of an ErrorComment
+    assert len(index.select("STUDY", {"PatientID": "Z", "StudyInstanceUID": "1"}).objects) == 1
+
+
 def test_studies_without_a_patient_id_are_different_patients(index_of):
     index = index_of([identified(1, "", ""), identified(2, "", ""), identified(3, "", "", study="2")])
     counts = [index.patient_counts(*patient_key(entry)) for entry in index.find("PATIENT", {})]
@@ -164,6 +192,8 @@ def test_studies_without_a_patient_id_are_different_patients(index_of):
         ("StudyTime", "1015", ["1015", "101500", "101559.9", "10:15:30"], ["", "10", "1016", "101459.9"]),
         ("StudyTime", "101500.0", ["1015", "101500", "101500.05"], ["101500.1", "101501"]),
         ("SeriesTime", "100000-1015", ["10", "1000", "101559"], ["", "0959", "1016"]),
+        ("StudyDate", "20260111", ["20260111", "2026.01.11"], ["", "2026.01.12"]),
+        ("StudyDate", "2026.01.10-20260112", ["20260110", "2026.01.11"], ["", "2026.01.13", "20260109"]),
         ("InstanceNumber", "7", ["7", "007", "+7"], ["", "70", "-7", "7x"]),
         ("SeriesNumber", "00", ["0"], ["", "x", "1"]),
     ],
