@@ -36,7 +36,8 @@ def site(tmp_path_factory):
     folder = tmp_path_factory.mktemp("dicomweb")
     with WebSite(folder, max_object="3MB", origins=["https://viewer.example"]).running() as running:
         yield running
-        assert not list(running.gateway.state.glob("dicomweb/temporary/*/*"))
+        files = running.gateway.state / "dicomweb/temporary"  # each is removed after its response
+        until(lambda: not list(files.glob("*/*")), "the removal of the temporary files")
     assert not any(PLANTED.search(file.read_bytes()) for file in (running.gateway.state / "audit").iterdir())
 
 
