@@ -62,7 +62,10 @@ class _ConsumptionResource:
         numbers = await self._source.serial_numbers(
             building, period.start_ns, min(period.end_ns, building.now_ns)
         )
-        writer = SheetWriter(building, words, numbers)
+        rescaled_ns = await self._source.with_entries(
+            lambda book: {row.tag: book.rescaled_ns(row.tag) for row in table.meters}
+        )
+        writer = SheetWriter(building, words, numbers, rescaled_ns)
         heading = section.building, section.sender, writer.date(table.now)
         return json_response(Sheets(language, words, *heading, writer.sheets(table, period.shifted(-1))))
 

@@ -71,19 +71,35 @@ class KnownReadings:
         only_rises, cause = not may_fall(self._meter.point), _BACKWARDS
         if only_rises and min(old, entry.reading) < 0:
             return _NEGATIVE
-        for before, after in pairwise([None, *self.around(day_ns, own), None]):
-            if (before and before.time_ns >= end_ns) or (after and after.time_ns <= day_ns):
-                continue
+        if only_rises and is_reading and self._is_out_of_order(entry, day_ns):
+            return _BACKWARDS
+        steps = [
+            (before, after)
+            for before, after in pairwise([None, *self.around(day_ns, own), None])
+            if not ((before and before.time_ns >= end_ns) or (after and after.time_ns <= day_ns))
+        ]
+        if only_rises and not is_reading:  # where the reading falls, that is the replacement
+            steps = [(a, b) for a, b in steps if a and b and b.value <= a.value - digit] or steps
+        for before, after in steps:
             rises = [old - before.value if before else 0, after.value - entry.reading if after else 0]
             if min(rises) <= -digit and only_rises:
                 continue
             if is_reading and before and after:
                 return None
-            if (pace := self._pace(own)) is None:
+            pace = self._pace(own)
+            length_ns = (after.time_ns if after else end_ns) - (before.time_ns if before else day_ns)
+            if not is_reading and after and after.time_ns < end_ns:  # the new meter has had a day at most
+                old_pace = rises[0] / max(length_ns, DAY_NS)
+                known_pace = max(old_pace, pace or 0)
+                if known_pace > 0 and rises[1] > _PEAK_FACTOR * known_pace * DAY_NS + digit:
+                    cause = _TOO_FAST
+                    continue
+            if pace is None:
                 level = max(abs(before.value) if before else 0, abs(entry.reading) if after else 0)
                 limit, cause = max(digit, (_EXTRA_DIGIT - 1) * level - digit), _UNCHECKED
+                if level < _EXTRA_DIGIT * digit and length_ns > DAY_NS:
+                    return None  # a new meter soon multiplies a reading of one digit
             else:
-                length_ns = (after.time_ns if after else end_ns) - (before.time_ns if before else day_ns)
                 # The season changes the pace, but a slip in the digits changes a reading by far more.
                 level = min([abs(old), *(abs(item.value) for item in (before, after) if item)])
                 limit = _PEAK_FACTOR * pace * max(length_ns, DAY_NS) + digit + is_reading * level / 2
@@ -91,6 +107,18 @@ class KnownReadings:
             if sum(abs(rise) for rise in rises if not -digit < rise < 0) <= limit:
                 return None
         return cause
+
+    def _is_out_of_order(self, entry: DatedEntry, day_ns: int) -> bool:
+        """Return whether two readings by hand that both have a time of one day contradict each other."""
+        day = range(day_ns + 1, day_ns + DAY_NS)
+        if entry.start_ns not in day or any(item.day_ns == day_ns for item in self._replaced):
+            return False
+        start, end = (bisect_left(self._by_hand, (at_ns,)) for at_ns in (day.start, day.stop))
+        return any(
+            (value - entry.reading if time_ns < entry.start_ns else entry.reading - value)
+            >= last_digit(entry)
+            for time_ns, value in self._by_hand[start:end]
+        )
 
     def problem(self, entry: DatedEntry, building: Building) -> str | None:
         """Return why an entry does not fit, with the readings and the day that would."""

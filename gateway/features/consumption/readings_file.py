@@ -10,6 +10,7 @@ from typing import Final
 from gateway.api.request import ApiError
 from gateway.core.encoding.csv_reader import Row, clean_cell, read_table
 from gateway.core.encoding.text_files import decode_file
+from gateway.core.formatting import first_few
 from gateway.features.consumption.model import NewEntry
 from gateway.pipeline.plan.tables.workbook import is_workbook, read_sheets
 
@@ -30,7 +31,11 @@ def read_readings(data: bytes) -> list[tuple[int, NewEntry]]:
     """Return each row that has a reading, with its number. Blocks. Raises `ApiError` and `ConfigError`."""
     if is_workbook(data):
         sheets = read_sheets(data, _FILE, None, rows_max=_HEADING_ROWS_MAX + ROWS_MAX + 2).sheets
-        rows, separator = next((rows for _, rows in sheets if _has_header(iter(rows))), []), ","
+        tables = {name: rows for name, rows in sheets if _has_header(iter(rows))}
+        if len(tables) > 1:
+            names = first_few([repr(name) for name in tables], 3)
+            raise ApiError(400, f"found readings in the sheets {names}, expected all in one sheet")
+        rows, separator = next(iter(tables.values()), []), ","
         rows = [
             Row(row.number, [clean_cell(cell).removeprefix("date ") for cell in row.cells]) for row in rows
         ]

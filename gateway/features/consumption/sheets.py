@@ -15,7 +15,7 @@ from gateway.features.consumption.meters import Meter
 from gateway.features.consumption.model import Figure, Row, Sheet, SheetLine, SheetMeter, SheetReading, Table
 from gateway.features.consumption.periods import LocalPeriod, local_time
 from gateway.features.consumption.texts import entry_text, group_digits, reading_text
-from gateway.features.consumption.totals import DECIMALS, total_row
+from gateway.features.consumption.totals import DECIMALS, REMOVED, total_row
 from gateway.pipeline.journal.queries.entered_readings import is_of_old_meter
 
 
@@ -23,9 +23,17 @@ class SheetWriter:
     """Formats the rows of a table by tenant in one language."""
 
     def __init__(
-        self, building: Building, words: Mapping[str, str], numbers: Mapping[str, tuple[str, str]]
+        self,
+        building: Building,
+        words: Mapping[str, str],
+        numbers: Mapping[str, tuple[str, str]],
+        rescaled_ns: Mapping[str, int],
     ) -> None:
-        """`numbers` has the serial number of some devices at the start and at the end of the period."""
+        """`numbers` has the serial number of some devices at the start and at the end of the period.
+
+        `rescaled_ns` has the time since which each tag has had its current scaling and CT ratio.
+        """
+        self._rescaled_ns = rescaled_ns
         self._building, self._words, self._numbers = building, words, numbers
         self._meters = {meter.point.name: meter for meter in building.meters}
         self._devices: dict[str, list[Meter]] = {}  # their meters of a real medium
@@ -97,8 +105,9 @@ class SheetWriter:
             meters = [self._meters[row.tag] for row in same]
             total, is_complete = total_row(meters, same), all(row.previous.first_time for row in same)
             if len(same) > 1 and total.current.consumption is not None:
+                has_all = all(row.current.first_time or row.current.reason == REMOVED for row in same)
                 amounts = (
-                    self._amount(total.current, total.unit),
+                    self._amount(total.current if has_all else Figure(), total.unit),
                     self._amount(total.previous if is_complete else Figure(), total.unit),
                 )
                 totals.append(SheetLine(self._title(meters[0]), "", [], "", *amounts))
@@ -111,16 +120,17 @@ class SheetWriter:
         by_hand = {f"{e.entry.day}T{e.entry.time or '00:00'}" for e in used if e.kind == "reading"}
         per_display = meter.converter()(meter.ratio)
 
-        def reading(value: float | None, time: str | None) -> SheetReading:
+        def reading(value: float | None, time: str | None, at_ns: int | None = None) -> SheetReading:
             if value is None or time is None:
                 return SheetReading("", "")
             digits = f"{Decimal(f'{value / per_display:.{7 if meter.ratio != 1 else 12}g}').normalize():f}"
             text = group_digits(digits).replace(".", self._words["decimal-mark"])
             is_by_hand = time[:16] in by_hand
             clock = "" if is_by_hand and time[11:16] == "00:00" else time[11:16]
-            return SheetReading(
-                f"{text} {meter.point.unit}".strip(), f"{self.date(time)} {clock}".strip(), is_by_hand
-            )
+            # Earlier ratios are not stored, so what the display showed at their time is unknown.
+            is_known = (at_ns or _time_ns(time)) >= self._rescaled_ns[row.tag]
+            shown = f"{text} {meter.point.unit}".strip() if is_known else ""
+            return SheetReading(shown, f"{self.date(time)} {clock}".strip(), is_by_hand)
 
         convert, zone = meter.converter(), self._building.zone
         replacements = [
@@ -129,7 +139,7 @@ class SheetWriter:
             if item.kind == "replaced"
         ]
         undated: dict[tuple[float | None, str | None], SheetReading] = {  # their time of day is unknown
-            (round(value, DECIMALS), local_time(at_ns, zone)): reading(value, item.entry.day)
+            (round(value, DECIMALS), local_time(at_ns, zone)): reading(value, item.entry.day, at_ns)
             for item in replacements
             for value, at_ns in ((item.old_reading, item.start_ns), (item.reading, item.end_ns - 1))
         }
@@ -140,14 +150,15 @@ class SheetWriter:
         lines, used_ids = [], {item.id for item in used}
         for index, item in enumerate(replacements[count:until], start=count):
             if item.id in used_ids:
-                old = reading(item.old_reading, item.entry.day)
+                old = reading(item.old_reading, item.entry.day, item.start_ns)
                 lines.append(SheetMeter(self._number(meter, replacements, index), first, old))
-                first, count = reading(item.reading, item.entry.day), index + 1
+                first, count = reading(item.reading, item.entry.day, item.end_ns - 1), index + 1
         lines.append(SheetMeter(self._number(meter, replacements, count), first, last))
         # A meter of which the figure has a single reading was not in use during it.
         lines = [line for line in lines if line.first != line.last] or lines[-1:]
         label = row.description.removeprefix(row.tenant).removeprefix(", ")
-        ratio = f"{meter.ratio:g}".replace(".", self._words["decimal-mark"]) if meter.ratio != 1 else ""
+        has_ratio = meter.ratio != 1 and any(line.first.value or line.last.value for line in lines)
+        ratio = f"{meter.ratio:g}".replace(".", self._words["decimal-mark"]) if has_ratio else ""
         amounts = self._amount(figure, row.unit), self._amount(row.previous, row.unit)
         return SheetLine(self._title(meter), label, lines, ratio, *amounts, self._conversion(meter))
 
@@ -174,8 +185,11 @@ class SheetWriter:
 
 def _replaced_before(replacements: Sequence[DatedEntry], value: float | None, time: str) -> int:
     """Return how many replacements precede a reading, which tells the meter that it is from."""
-    time_ns = int(datetime.fromisoformat(time).timestamp()) * NS_PER_S
-    return sum(not is_of_old_meter(time_ns, value or 0, item) for item in replacements)
+    return sum(not is_of_old_meter(_time_ns(time), value or 0, item) for item in replacements)
+
+
+def _time_ns(time: str) -> int:
+    return int(datetime.fromisoformat(time).timestamp()) * NS_PER_S
 
 
 def _comparable(row: Row, previous: LocalPeriod) -> Row:

@@ -27,6 +27,7 @@ _ROWS_PER_STEP: Final = 10  # between two iterations of the event loop
 _HIDDEN_MOVES: Final = frozenset({Doubt.JUMP, Doubt.STUCK, Doubt.OTHER_UNIT})  # despite equal readings
 OTHER_TENANT: Final = "the meter had another tenant"
 NO_HANDOVER: Final = "no reading separates this tenant from another one: enter one for the day of the move"
+FEW_READINGS: Final = "the readings cover too little of the period"
 
 
 async def build_table(query: ConsumptionQuery, building: Building, source: BuildingSource) -> Table:
@@ -150,11 +151,21 @@ class _RowSource(NamedTuple):
         results = figures(self.meter, parts, self.time_text)
         for index, (period, part) in enumerate(zip(periods, parts, strict=True)):
             times_ns = [end.time_ns for end in (part.first, part.last) if end]
+            has_moved = part.amount or results[index].first != results[index].last
             if not (stay.start_ns < period.end_ns and period.start_ns < stay.end_ns):
                 results[index] = Figure(reason=OTHER_TENANT)
-            elif own_ns and part.amount and not all(time_ns in own_ns for time_ns in times_ns):
+            elif own_ns and has_moved and not all(time_ns in own_ns for time_ns in times_ns):
                 results[index] = Figure(reason=NO_HANDOVER)
+            elif own_ns and _is_zero_for_lack_of_readings(part):
+                results[index] = Figure(reason=FEW_READINGS, entries=results[index].entries)
         return results
+
+
+def _is_zero_for_lack_of_readings(part: Consumption) -> bool:
+    """Return whether an estimate of 0 rests on readings that span less than a tenth of its period."""
+    if part.amount or not (part.doubt and part.first and part.last):
+        return False
+    return part.last.time_ns - part.first.time_ns < (part.end_ns - part.start_ns) // 10
 
 
 def _tenant_order(row: Row) -> tuple[bool, list[str]]:

@@ -60,6 +60,10 @@ class EntryBook:
         """Return the identity of a configured or removed tag."""
         return name if self._names is None else self._names.identity_of(name)
 
+    def rescaled_ns(self, name: str) -> int:
+        """Return when the scaling or calculation of a tag last changed, or 0."""
+        return 0 if self._names is None else self._names.rescaled_ns(name)
+
     def stored(self) -> Mapping[str, MeterEntry | None]:
         """Return all entries by id, with None for the withdrawn ones."""
         if self._stored is None:

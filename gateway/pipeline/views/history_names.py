@@ -55,6 +55,10 @@ class HistoryNames:
         former = self._lineage.former_inputs.get(self.identity_of(name), ())
         return [(until_ns, inputs.renamed(self._current_name)) for until_ns, inputs in former]
 
+    def rescaled_ns(self, name: str) -> int:
+        """Return when the scaling or calculation of a tag last changed, or 0."""
+        return max(self._lineage.rescalings.get(self.identity_of(name), ()), default=0)
+
     def removed_meters(self) -> list[RemovedMeter]:
         """Return the meters that have left the configuration, under the names that queries accept."""
 

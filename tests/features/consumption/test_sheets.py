@@ -199,12 +199,12 @@ def send(routes, content, **fields):
     return routes.change("POST", "/import", content=base64.b64encode(data).decode(), **fields)
 
 
-def workbook():
+def workbook(sheet_count=1):
     book = Workbook(file := BytesIO(), {"in_memory": True, "default_date_format": "dd/mm/yyyy"})
     rows = [("meter", "day", "reading", "unit"), ("cellar/hot", date(2026, 1, 1), 12.345, "m³")]
-    sheet = book.add_worksheet()
-    for number, row in enumerate([*rows, ("cellar/hot", date(2026, 2, 1), 13.845, "m³")]):
-        sheet.write_row(number, 0, row)
+    for sheet in [book.add_worksheet() for _ in range(sheet_count)]:
+        for number, row in enumerate([*rows, ("cellar/hot", date(2026, 2, 1), 13.845, "m³")]):
+            sheet.write_row(number, 0, row)
     book.close()
     return file.getvalue()
 
@@ -231,6 +231,25 @@ def test_imported_readings_bill_a_meter_that_is_not_connected(routes, content):
     assert response.code == 200, response.body
     row = figure(routes, "cellar/hot")
     assert (row["consumption"], row["state"], len(routes.audited)) == (1.5, "exact", 1)
+
+
+@pytest.mark.slow
+def test_a_workbook_with_two_sheets_of_readings_adds_nothing(routes):
+    assert "'Sheet2', expected all in one sheet" in json.loads(send(routes, workbook(2)).body)["detail"]
+    assert routes.book.stored() == {}
+
+
+def test_a_new_meter_may_multiply_its_first_reading(routes):
+    table = "meter,day,reading,unit\ncellar/hot,2025-02-01,0,m3\ncellar/hot,2026-02-01,7,m3"
+    assert send(routes, table).code == 200
+
+
+def test_the_readings_of_one_day_must_rise_with_their_times(routes):
+    entry = {"kind": "reading", "tag": ["cellar/hot"], "day": "2026-01-31"}
+    routes.add(**entry | {"day": "2026-01-01"}, reading=100)
+    routes.add(**entry, time="10:00", reading=200)
+    for time, reading, code in (("11:00", 190, 409), ("09:00", 202, 409), ("09:00", 199, 200)):
+        assert routes.change("POST", **entry, time=time, reading=reading).code == code
 
 
 HEAD = "meter,day,reading\n"
@@ -322,6 +341,11 @@ def test_a_sheet_has_the_meters_of_its_flat_as_their_displays_show_them(routes):
         "930,00 kWh",
         "930,00 kWh",
     )
+
+
+def test_a_total_has_no_figure_if_one_of_its_meters_has_none(routes):
+    [flat] = sheets(routes, tag="*/hot")["sheets"]
+    assert [line["consumption"] for line in flat["lines"] + flat["totals"]] == ["1.550 m³", "", ""]
 
 
 def test_a_file_translates_the_words(past, tmp_path):
