@@ -107,7 +107,7 @@ class Bus:
                 self.counts["mismatched"] += 1  # it may be the late response of the meter before
                 error = TelegramError(
                     f"found meter {telegram.secondary[: len(number)]}, expected {number}: if the meter was "
-                    "replaced, change the device's `number`",
+                    "replaced, give the device its new number",
                     quality.BAD | quality.CONFIG_FAULT,
                 )
             elif received:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
@@ -11,7 +11,7 @@ from gateway.config.model import Model
 from gateway.config.parsing.reader import read
 from gateway.config.parsing.tree import to_python
 from gateway.config.resolve.reading import SectionReader
-from gateway.config.values import Text
+from gateway.config.values import FileRef, Text
 from gateway.features.consumption.model import Language
 
 
@@ -21,7 +21,9 @@ class BillsSection(Model):
     building: Text = Field("", description="The building's name or address.")
     sender: Text = Field("", description="Who sends the sheets, with an address.")
     language: Language = Field("en", description="The language of the sheets.")
-    words_file: Text | None = Field(None, description="A YAML file with your own words for that language.")
+    words_file: Annotated[str, FileRef()] | None = Field(
+        None, description="A file with your own words for that language."
+    )
 
 
 class Bills(NamedTuple):

@@ -291,7 +291,7 @@ def test_station_that_confirms_the_start_and_closes_is_reconnected_with_the_back
         await asyncio.sleep(0.4)
         assert len(rig.station.network.wires) == 1
         await asyncio.sleep(20)
-        assert len(rig.station.network.wires) <= 6
+        assert len(rig.station.network.wires) <= 10  # 1 s, doubling up to 5 s, each shortened by up to half
         assert set(rig.shown.points.values()) == {(None, "bad/comm-lost")}
 
     driven(site(), script, station=with_values)

@@ -125,7 +125,8 @@ def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str)
     shared = poll_units([*LIVING, *DEAD], every=every, seconds=110)
     for unit in LIVING:
         assert shared.answered[unit] >= 0.95 * undisturbed.answered[unit] > 0, unit
-    assert all(3 <= shared.asked[unit] <= 4 for unit in DEAD)
+    brief = 0 if every == "continuous" else 110 // 5  # the gaps between scans take brief retries
+    assert all(3 <= shared.asked[unit] <= 4 + brief for unit in DEAD), shared.asked
 
 
 @pytest.mark.integration
