@@ -15,10 +15,13 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from script.generators.limits import DOCUMENT
+from tests.support.plugin_files import plugins
 from tests.support.timeouts import scaled_timeout
 from tests.system.plant import CountingUnits, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, READY_S, ROOT, STOP_S, until
+
+__all__ = ["plugins"]
 
 
 def site(plant: CountingUnits, http: int = 0) -> dict[str, object]:
@@ -68,12 +71,15 @@ def everything(plant: CountingUnits) -> dict[str, object]:
         "line": {"driver": "logix", "host": f"{LOOPBACK}:{free_port()}"},
         "lathe": {"driver": "slmp", "host": f"{LOOPBACK}:{free_port()}", "series": "q"},
         "sensors": {"driver": "mqtt", "url": f"mqtt://{LOOPBACK}:{free_port()}"},
+        "i2c": {"driver": "python", "plugin": "own"},
         "q01": {"driver": "iec61850", "host": f"{LOOPBACK}:{free_port()}"},
         "hvac": {"driver": "bacnet", "listen": f"{LOOPBACK}:{free_port()}"},
     }
     config["devices"] |= {
         "filler": {"link": "line", "tags": {"speed": {"at": "Speed", "type": "DINT"}}},
         "room": {"link": "sensors", "topic": "rooms/+", "tags": {"temperature": {"at": "temperature"}}},
+        "cellar": {"link": "sensors", "topic": "cellar", "decoder": "own.decode", "tags": {"t": {"at": "t"}}},
+        "cabinet": {"link": "i2c", "tags": {"t": {"at": "t"}}},
         "ahu": {
             "link": "hvac",
             "instance": 1001,
@@ -117,7 +123,8 @@ def everything(plant: CountingUnits) -> dict[str, object]:
 
 
 @pytest.mark.kills
-def test_every_limit_is_in_the_metrics(plant: CountingUnits, make_gateway: Callable[..., Gateway]) -> None:
+def test_every_limit_is_in_the_metrics(plant, make_gateway, plugins) -> None:
+    plugins.write("own", "def read(): return {'t': 1}\n@decoder\ndef decode(payload): return None\n")
     gateway = make_gateway(everything(plant))
     members = f'{{1: "{LOOPBACK}:{free_port()}", 2: "{LOOPBACK}:{free_port()}"}}'
     section = f"cluster: {{name: plant, member: 1, members: {members}}}\n"
