@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from datetime import datetime
 from functools import lru_cache
-from itertools import pairwise
+from itertools import pairwise, product
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -127,24 +127,33 @@ def test_the_table_and_the_csv_file_are_right_or_marked(job, tmp_path):
     building, routes = past.building, ConsumptionRoutes(past, tmp_path)
     first_ns, last_ns = building.days_ns[0], building.days_ns[-1]
     per_shown_unit = {"Wh": 1000, "MWh": 0.001}  # the table is in kWh
-    periods, summed = [], ["sdm630/energy", "iem3155/energy", "em24/energy"]
+    periods, marked, amounts = [], [], {}
+    summed = ["sdm630/energy", "iem3155/energy", "em24/energy"]
 
     def local(time_ns):
         return datetime.fromtimestamp(time_ns // S, building.zone).isoformat()
 
-    def add(name, start, end, amount, state):
-        times = (datetime.fromisoformat(text).replace(tzinfo=building.zone) for text in (start, end))
-        start_ns, end_ns = (int(time.timestamp()) * S for time in times)
+    def time_ns(text):
+        return int(datetime.fromisoformat(text).replace(tzinfo=building.zone).timestamp()) * S
+
+    def add(name, start, end, amount, figure):
+        bounds_ns = start_ns, end_ns = time_ns(start), time_ns(end)
         if not first_ns <= start_ns < end_ns <= last_ns:
             return
         factors = {tag: per_shown_unit.get(past.points[tag].unit, 1) for tag in past.points}
-        if name in factors:
-            periods.append((name, start_ns, end_ns, (amount or 0) * factors[name], state != "exact"))
-        elif state == "exact":
-            true = sum(building.consumed(tag, start_ns, end_ns) / factors[tag] for tag in summed)
-            assert amount == pytest.approx(true, abs=1e-6)
-        else:
-            assert not all(building.is_knowable(tag, start_ns, end_ns) for tag in summed)
+        is_exact, amounts[name, bounds_ns] = figure["state"] == "exact", amount
+        if not is_exact:  # its readings are the last ones before its boundaries, or the nearest ones
+            spans = product((start_ns, start_ns + 60 * S), (end_ns, end_ns + 60 * S))
+            tags = [name] if name in factors else summed
+            assert not all(building.is_knowable(tag, *span) for span in spans for tag in tags), figure
+            marked.append(name)
+        elif name in factors:
+            read_ns = time_ns(figure["first_time"]), time_ns(figure["last_time"])
+            for at_ns, bound_ns in zip(read_ns, bounds_ns, strict=True):
+                assert abs(at_ns - bound_ns) <= max(300 * S, (end_ns - start_ns) // 300)
+            periods.append((name, read_ns[0] + S, read_ns[1] + S, amount * factors[name], False))
+        else:  # its meters are judged
+            assert amount == pytest.approx(sum(amounts[tag, bounds_ns] for tag in summed), abs=1e-6)
 
     months = [("month", date) for date in sorted({local(at_ns)[:7] for at_ns in building.days_ns})]
     for period, date in [*months, ("year", months[0][1]), ("day", local(building.days_ns[6])[:10])]:
@@ -152,12 +161,13 @@ def test_the_table_and_the_csv_file_are_right_or_marked(job, tmp_path):
         table = routes.table(**query)
         for row in (*table["meters"], *table["totals"]):
             figure = row["current"]
-            add(row["tag"], table["span"]["from"], table["until"], figure["consumption"], figure["state"])
+            add(row["tag"], table["span"]["from"], table["until"], figure["consumption"], figure)
         for row in routes.csv_rows(**query, steps=period != "day"):
-            add(row["meter"], row["from"], row["to"], float(row["consumption"] or 0), row["state"])
-    verdicts = judge(building, periods)
-    assert verdicts[True] >= 3
-    assert len(periods) >= 10 * (len(building.days_ns) + 1)
+            add(row["meter"], row["from"], row["to"], float(row["consumption"] or 0), row)
+    judge(building, periods)
+    marked = [name for name in marked if name in past.points]
+    assert len(marked) >= 3
+    assert len(periods) + len(marked) >= 10 * (len(building.days_ns) + 1)
 
 
 def test_files_of_earlier_releases_give_the_same_results(monkeypatch):
