@@ -145,7 +145,7 @@ class MeterInputs(NamedTuple):
 
 
 class Billing(NamedTuple):
-    """What a query for bills knows about its meters from the configuration."""
+    """The configured properties of the meters in a query for bills."""
 
     intervals_ns: Mapping[str, int]  # between two readings, of the meters that are not read continuously
     sums: Collection[str]  # the meters that are plain sums of their inputs

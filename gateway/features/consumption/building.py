@@ -33,7 +33,7 @@ Results: TypeAlias = Mapping[str, Sequence[Consumption] | str]
 
 
 class Building(NamedTuple):
-    """What one request knows before it reads the history."""
+    """The context of one request, before it reads the history."""
 
     meters: list[Meter]  # with the removed ones
     entries: Mapping[str, Sequence[DatedEntry]]  # as in `EntryBook.by_tag`

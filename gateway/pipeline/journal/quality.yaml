@@ -89,6 +89,9 @@ queries:
   a bill has the entered or nearest reading at each boundary: {status: done, proof: [tests/features/consumption/test_sheets.py, tests/features/consumption/test_entries.py]}
   a new meter's first reading is checked even if the entry precedes its recorded readings: {status: todo, kind: defect, why: "one that is too high is found later, but one that is too low is used; enter it again once the meter is read"}
   a sheet has the readings from before a change of the CT ratio: {status: todo, kind: defect, why: "earlier ratios are not stored, so it has only their dates and the consumption; the readings of a removed meter include its ratio"}
+  a day whose values have expired names the real time of its readings: {status: todo, kind: defect, why: "it uses the last earlier reading, and names midnight"}
+  an import of readings names each sheet that it skips: {status: todo, kind: defect, why: "a further sheet without the headers of readings is skipped without a message"}
+  a slip in a meter's second reading by hand is rejected: {status: todo, kind: defect, why: "without a known pace, it passes if it is below tenfold, or if the first reading is under 10"}
   a bill dates past readings by the scan or `stale_after` that the tag had then: {status: todo, kind: defect, why: "it uses the current setting, and takes a removed meter as read continuously"}
   the entries of meters apply to `gateway history --state`: {status: todo, kind: defect, why: "it reads only the journal; query the running gateway instead"}
   the unit check judges every constant factor: {status: todo, kind: not-planned, why: "`* 0.5` on Wh in a sum of kWh may be a share or a conversion with a transformer ratio of 500"}

@@ -1,4 +1,4 @@
-"""What the configuration of a Python device accepts, without running its file."""
+"""Validation of a Python device's keys, without running its file."""
 
 import pytest
 from pydantic import ValidationError

@@ -1,4 +1,4 @@
-"""What `gateway check` finds out about plug-in files without running them."""
+"""Reads the declarations of plug-in files for `gateway check`, without running them."""
 
 import hashlib
 import json
