@@ -97,19 +97,32 @@ def test_an_operator_confirms_a_withheld_value_only_by_stating_it(tmp_path, name
     play(tmp_path, story)
 
 
-def test_the_rest_of_a_group_is_rejected_after_its_tag_has_changed(tmp_path):
+async def reload_during_a_group(site, slow_values):
+    """Change the unit of a group's last tag, while each value before it takes 8 s. Return the result."""
     slow = {"b": {"link": "slow", "unit": 1, "tags": plc(B)["tags"]}}
     links = {"slow": {"driver": "modbus", "host": f"127.0.0.1:{B}", "timeout": "20s"}}
+    await site.begin(text(BOTH | slow, links=links))
+    site.write_s, commands = {B: 8}, site.gateway._ports.host(CommandDispatcher)
+    values = [Assignment(device=name, tag="sp", value=50) for name in "b" * slow_values + "a"]
+    group = asyncio.ensure_future(site.call(lambda: commands.command_all(values, issuer="hmi")))
+    await asyncio.sleep(0.5)
+    await site.change(text(IN_KW | slow, links=links))
+    return await group
 
+
+def test_a_reload_lets_a_group_end_with_the_unit_for_which_it_was_accepted(tmp_path):
     async def story(site):
-        await site.begin(text(BOTH | slow, links=links))
-        site.write_s, commands = 8, site.gateway._ports.host(CommandDispatcher)
-        values = [Assignment(device=name, tag="sp", value=50) for name in "ba"]
-        group = asyncio.ensure_future(site.call(lambda: commands.command_all(values, issuer="hmi")))
-        await asyncio.sleep(0.5)
-        await site.change(text(IN_KW | slow, links=links))
-        result = await group
-        assert site.written == [(B, 50)]
+        result = await reload_during_a_group(site, slow_values=1)
+        assert site.written == [(B, 50), (A, 50)]
+        assert result.outcome.is_confirmed
+
+    play(tmp_path, story)
+
+
+def test_the_rest_of_a_group_is_rejected_after_its_tag_has_changed(tmp_path):
+    async def story(site):
+        result = await reload_during_a_group(site, slow_values=5)  # longer than a reload waits
+        assert site.written == [(B, 50)] * 5
         assert UNIT in result.reason
 
     play(tmp_path, story)

@@ -36,7 +36,7 @@ class WritingMachine(Machine):
     def __init__(self, folder):
         super().__init__(1, folder)
         self.registers, self.offline, self.written = {A: 7, B: 9}, set(), []
-        self.write_s = 0
+        self.write_s = {}  # by port
 
     async def begin(self, source):
         for port in self.registers:
@@ -96,7 +96,7 @@ class WritingMachine(Machine):
                 else:
                     self.registers[port], pdu = int.from_bytes(pdu[-2:]), pdu[:5]
                     self.written.append((port, self.registers[port]))
-                    await asyncio.sleep(self.write_s)
+                    await asyncio.sleep(self.write_s.get(port, 0))
                 writer.write(struct.pack(">HHHB", number, 0, len(pdu) + 1, unit) + pdu)
 
 
