@@ -269,12 +269,14 @@ class SiteConnections:
             link = self._new_link(site=neighbour.name, line=route.line)
             assert link.pump is not None
             opener = TcpOpener(host, port, tls=self._tls, server_name=site_name(neighbour.name))
-            failure = "connection attempt cancelled"
+            failure, before = "connection attempt cancelled", neighbour.link
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     pump = link.pump
                     await opener.open(lambda: pump)  # noqa: B023 - called immediately
                     failure = await link.handshake
+                if self._own > neighbour.name and neighbour.link not in {None, before}:
+                    failure = failure or "already connected"  # the other site keeps the one that it opened
             except OSError as error:  # includes TimeoutError
                 failure = explain(error)
             finally:

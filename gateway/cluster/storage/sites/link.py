@@ -45,8 +45,7 @@ class SiteLink:
     """A connection to another site. Implements `Owner`.
 
     `handshake` completes after the handshake, with an empty string on success and otherwise with the reason
-    for
-    the failure.
+    for the failure.
     """
 
     def __init__(
@@ -205,6 +204,9 @@ class SiteLink:
                     waiting.set_result(event)
             elif isinstance(event, RequestReceived):
                 if not self.is_up:
+                    if self.session.is_accepted:
+                        self.session.send_response(event, Kind.UNKNOWN, b"replaced by another connection")
+                        self._wire.wake()
                     continue
                 self._handler_tasks[event.number] = asyncio.create_task(self._handle_request(event))
                 if len(self._handler_tasks) >= INCOMING_REQUESTS_MAX:

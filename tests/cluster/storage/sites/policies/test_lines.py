@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing, suppress
 from typing import ClassVar
 
 import msgspec
@@ -11,6 +12,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.server.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.cluster.storage.sites import lines
 from gateway.cluster.storage.sites.lines import SiteConnections, SiteRoute, site_name
 from gateway.cluster.storage.sites.ports import SiteRejectedError, SiteRequest, SiteUnreachableError, Urgency
 from gateway.cluster.storage.sites.wire import line_session
@@ -189,3 +191,42 @@ def test_peer_that_reads_slowly_times_out_only_after_it_stops() -> None:
         session.on_send_progress(now_ns)
     with pytest.raises(RemoteProtocolError, match="no data received"):
         session.on_deadline(4 * IDLE_TIMEOUT_NS)
+
+
+async def delaying_relay(tasks, address, delay_s):
+    async def forward(reader, writer):
+        with closing(writer), suppress(OSError):
+            while data := await reader.read(65536):
+                await asyncio.sleep(delay_s)
+                writer.write(data)
+
+    async def accept(reader, writer):
+        far_reader, far_writer = await asyncio.open_connection(*address)
+        tasks.extend(map(asyncio.create_task, (forward(reader, far_writer), forward(far_reader, writer))))
+
+    server = await asyncio.start_server(accept, "127.0.0.1", 0)
+    tasks.insert(0, asyncio.create_task(server.serve_forever()))
+    return server.sockets[0].getsockname()
+
+
+@pytest.mark.parametrize("delays_s", [(0.05, 0.05), (0.05, 0.04), (0.04, 0.05), (0.1, 0.01)])
+def test_sites_that_connect_at_the_same_time_agree_on_one_connection(tmp_path, monkeypatch, delays_s) -> None:
+    monkeypatch.setattr(lines, "YIELD_S", 0)
+    monkeypatch.setattr(lines, "CONNECT_TIMEOUT_S", 600)  # a replaced connection stays open for that long
+    authority = Authority(tmp_path, "ca")
+
+    async def ask(site, other):
+        while True:
+            with suppress(SiteUnreachableError):
+                return await site.lines.request(other, TextRequest("hi"), within_s=600)
+
+    async def main(tasks, north, south):
+        to_south = await delaying_relay(tasks, await south.listen(tasks), delays_s[0])
+        to_north = await delaying_relay(tasks, await north.listen(tasks), delays_s[1])
+        north.start_links(tasks, south=to_south)
+        south.start_links(tasks, north=to_north)
+        for _ in range(2):
+            answers = await asyncio.gather(ask(north, "south"), ask(south, "north"))
+            assert answers == [Text("south heard 2"), Text("north heard 2")]
+
+    run(main, SocketSite("north", authority, tmp_path), SocketSite("south", authority, tmp_path))
