@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from pathlib import Path
 
 import pytest
 
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
+from gateway.cluster.wire.watch import Compacted
 from tests.cluster.members import Members
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
+
+
+async def watch_from_a_lost_revision(members: Members, revision: int) -> None:
+    async with members.client() as client:
+        for _ in range(revision):
+            await client.put(b"other", b"")
+        with pytest.raises(Compacted):
+            await anext(client.watch(b"other", from_revision=revision + 1))
 
 
 def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) -> None:
@@ -44,5 +54,6 @@ def test_values_of_all_sizes_and_restore_from_a_disk_snapshot(tmp_path: Path) ->
         members.launch(1)
         members.leader()
         assert members.cluster(1, "get", "recipe/2").strip() == "4 & 2 = ü?"
+        asyncio.run(watch_from_a_lost_revision(members, 8))
     finally:
         members.stop()

@@ -379,6 +379,13 @@ class Store:
         return hashlib.sha256(self.encode()).hexdigest()
 
 
+def skip_revisions(encoded: bytes, count: int) -> bytes:
+    """Return an encoded store with a higher revision. Raises one of `DECODE_ERRORS`."""
+    state = _STATE.decode(encoded)
+    state.revision += count
+    return _ENCODER.encode(state)
+
+
 def _checksum_of(key: bytes, item: Item) -> int:
     """Return an item's share of the store's checksum. Members compare it, so it is part of the protocol."""
     return zlib.crc32(item.value, zlib.crc32(key, item.changed & _CRC_MASK))
