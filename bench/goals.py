@@ -26,7 +26,7 @@ class Goal(NamedTuple):
 CPU_GATE: Final = 1.10
 MEMORY_GATE: Final = 1.03
 BYTES_GATE: Final = 1.03
-# Three goals are missed, so their gates start from the figures in docs/development/figures.md.
+# Three goals are missed, so their gates start from the figures in docs/performance.md.
 RELEASED_CAN_X: Final = 13.3
 RELEASED_COMPARISON_X: Final = 0.126
 RELEASED_SWARM_X: Final = 1.206

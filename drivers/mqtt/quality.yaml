@@ -22,7 +22,7 @@ reading:
   overlapping `where` in a duplicated device: {status: done, proof: [tests/config/editing/test_device_copies.py::test_no_copy_takes_a_value_from_the_list_of_another_device]}
   a recipe continues past an unchanged value of a device that reports only changes: {status: todo, kind: defect, why: "no report arrives, so the read-back ends as `unknown`; `verify: none` avoids that"}
   discovering devices by a field of a shared topic: {status: todo, kind: not-planned, why: "not implemented: a discovered device needs a topic of its own"}
-  less CPU time per message than Telegraf: {status: todo, kind: defect, why: "see docs/development/figures.md. Each message passes the journal, and no single function dominates the profile"}
+  less CPU time per message than Telegraf: {status: todo, kind: defect, why: "see docs/performance.md. Each message passes the journal, and no single function dominates the profile"}
   removed links leave no files: {status: todo, kind: defect, why: "a small file for each removed or renamed link can stay in `mqtt-sessions`"}
   another gateway's messages, with quality and time, without duplicates: {status: done, proof: &collector [tests/system/publishing/test_collector.py, tests/drivers/mqtt/test_mqtt_gateway_format.py]}
   killing the sending or the collecting gateway loses nothing: {status: done, how: "only messages that the collector was writing can be stored twice", proof: *collector}

@@ -174,7 +174,7 @@ a redundant pair:
   a pair of the previous release is upgraded one member at a time: {status: done, proof: [tests/features/redundancy/test_pair_upgrade.py]}
   a pair rolls an unconfirmed change back if its gateway dies: {status: done, proof: [tests/features/redundancy/test_pair_configuration.py::test_the_partner_rolls_back_if_the_active_gateway_dies_before_the_confirmation]}
   a failover soon after a return repeats no notification: {status: todo, kind: defect, why: "an alarm that became active again while the gateway was down can cause one reminder"}
-  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, kind: defect, why: "renewals, marks and heartbeats have a fixed cost; see docs/development/figures.md"}
+  the active gateway of a pair needs at most 1.15 times the CPU of a single one: {status: todo, kind: defect, why: "renewals, marks and heartbeats have a fixed cost; see docs/performance.md"}
   a successor waits out a lease that a client has revoked: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_successor_waits_out_a_lease_that_another_program_has_revoked]}
   a gateway with storage becomes a pair: {status: done, how: "by a procedure in the manual; `convert` rejects it", proof: [tests/cluster/storage/objects/test_replacing_all_members.py, tests/features/redundancy/test_pair_storage.py]}
   receivers and totals across the conversion of a gateway with storage: {status: todo, kind: missing-test, why: "the test of that procedure checks keys, objects and a takeover, but has no uplink or total"}

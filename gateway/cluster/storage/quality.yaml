@@ -150,7 +150,7 @@ the gateway:
   tags, subscriptions, history, commands with the application named in the audit log: {status: done, proof: [tests/cluster/storage/rpc/test_gateway_service.py]}
 
 costs:
-  writes by 64 clients are as fast as with the native client: {status: todo, kind: defect, why: "the rate is 0.47 × that of the native client for tasks in one program, and 0.23 × for separate programs; see docs/development/figures.md"}
+  writes by 64 clients are as fast as with the native client: {status: todo, kind: defect, why: "the rate is 0.47 × that of the native client for tasks in one program, and 0.23 × for separate programs; see docs/performance.md"}
 
 policies between sites:
   overdue deletions wait for the grace period of an upgrade: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py, tests/runtime/test_clock_upgrade.py]}

@@ -96,7 +96,7 @@ def test_faults_of_a_chemical_process_are_detected_with_few_false_alarms(data, f
     )
     assert detected >= 0.9
     assert false_normal <= 0.02
-    assert false_before < 0.013  # docs/connect/detectors.md states 1.2 %
+    assert false_before < 0.013  # docs/performance.md states 1.2 %
 
 
 def test_marginal_score_raises_an_alarm_only_if_it_lasts():
