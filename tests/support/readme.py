@@ -1,4 +1,4 @@
-"""The commands in the README's table of features."""
+"""The commands that show the README's features."""
 
 from __future__ import annotations
 
@@ -17,3 +17,9 @@ def demo_commands() -> list[str]:
 def plant_commands() -> list[str]:
     """Return the commands that need the running plant."""
     return [command for command in FEATURE_COMMANDS if command not in demo_commands()]
+
+
+def walkthrough_commands() -> list[str]:
+    """Return the commands below the tables, which show the store, the cache and the fleet."""
+    features = README.partition("\n## Features\n")[2].partition("\n## ")[0]
+    return re.findall(r"^    (gateway .*)$", features, re.MULTILINE)
