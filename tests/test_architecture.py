@@ -63,6 +63,7 @@ ENVIRONMENT = frozenset(
     "RUNTIME_DIRECTORY STATE_DIRECTORY WATCHDOG_PID WATCHDOG_USEC "
     "EDGE_GATEWAY_FORMATS GATEWAY_REGISTRY GATEWAY_RESTORE_PASSPHRASE_FD GATEWAY_STATE SUDO_USER "
     "GATEWAY_CONSOLE_PID "  # passes the console's child process to a gateway that restarts itself
+    "GATEWAY_HOLDER_FD "  # the connection of a restarted console to the process that held its sockets
     "GATEWAY_CONTAINER "  # set in the container image, where error messages give other advice
     "GATEWAY_PLUGINS "
     "COLUMNS LINES NO_COLOR TERM PATH PYTHONPATH HOME XDG_RUNTIME_DIR XDG_STATE_HOME TMPDIR".split()

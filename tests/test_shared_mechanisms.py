@@ -15,6 +15,8 @@ MECHANISMS = {
     r"sys\.executable": (
         "gateway/aio/host/children.py",
         "gateway/cli/run.py",  # re-executes the command line that started it
+        "gateway/cli/consoles/console_child_main.py",  # the same
+        "gateway/console/handover.py",  # starts a script without any packages
         "gateway/cli/support.py",  # prints the path
         "gateway/config/plugins/installing.py",  # prints the path
         "gateway/features/backup/machine.py",  # checks that the gateway's user may run it
@@ -58,7 +60,10 @@ MECHANISMS = {
         "drivers/slmp/tools/gx_works.py",
     ),
     # portable builds of Python lack these three
-    r"os\.posix_spawn": ("gateway/aio/host/children.py",),
+    r"os\.posix_spawn": (
+        "gateway/aio/host/children.py",
+        "gateway/console/holder.py",  # imports nothing of ours, and needs no new session
+    ),
     r"memfd_create": ("gateway/disk/memory_file.py",),
     r"os\.RWF_": ("gateway/disk/filesystem.py",),
     r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/host/process.py",),

@@ -20,7 +20,18 @@ import msgspec
 from websockets.asyncio.client import connect
 
 from bench.harness.formula import Mode
-from bench.harness.rig import Plant, Proc, Programs, RigError, broker, checker, plant, running, wait_for
+from bench.harness.rig import (
+    Plant,
+    Proc,
+    Programs,
+    RigError,
+    Usage,
+    broker,
+    checker,
+    plant,
+    running,
+    wait_for,
+)
 from bench.harness.rows import GATEWAY, Figures, Plan, percentiles, read_records
 from bench.harness.sites import SiteSpec, Topics, write_site
 from gateway.api.users.store import Role, UserStore
@@ -151,7 +162,7 @@ def _measure_browser_load(
         sent, values = many.bytes, many.values
         fifty = _measure_cpu_window(subject, window_s)
         size = (many.bytes - sent) / max(many.values - values, 1)
-        memory_mb = pages.usage().rss_mb
+        memory_mb = sum(usage.rss_mb for usage in pages.usage_with_children())
         console_percent = 100 * _measure_cpu_share(pages, 3.0)
         began_s = time.monotonic()
         pages.signal(signal.SIGTERM)
@@ -204,7 +215,9 @@ def _measure_cpu_window(subject: Proc, seconds: float) -> CpuWindow:
 
 
 def _measure_cpu_share(process: Proc, seconds: float) -> float:
-    return _measure_cpu_window(process, seconds).cpu
+    before = process.usage_with_children()
+    time.sleep(seconds)
+    return sum(map(Usage.cpu_share_since, process.usage_with_children(), before))
 
 
 def _compute_p99_latency_ms(reads_log: Path, arrivals: Path, windows: Sequence[CpuWindow]) -> float:

@@ -139,6 +139,8 @@ class RunningSite:
                 functools.partial(_is_listening, section.listen.port),
                 process,
             )
+            if command == "console":  # the connection makes it load its pages
+                time.sleep(FIRST_VALUES_S)
             self.processes.append(process)
             self.start_s += sum(usage.cpu_s for usage in process.usage_with_children())
 

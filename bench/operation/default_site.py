@@ -6,7 +6,6 @@ one program once, without compaction; `site_comparison` has the published rows.
 
 from __future__ import annotations
 
-import socket
 import tempfile
 import time
 from collections.abc import Callable, Sequence
@@ -27,6 +26,7 @@ from bench.harness.rig import (
     Usage,
     broker,
     checker,
+    descendants,
     plant,
     running,
     usage_of,
@@ -146,8 +146,13 @@ class RunningProgram:
         command = start(self._devices, self._broker.port, self.folder)
         self._process = stack.enter_context(running("subject", command, folder=self.folder))
         if console_port is not None:
-            wait_for("the console", partial(_is_listening, console_port), self._process)
+            wait_for("an idle console", self._is_console_idle, self._process)
         wait_for("the first scan", lambda: check.counters().points >= load.devices * load.tags, self._process)
+
+    def _is_console_idle(self) -> bool:
+        """Return whether the console listens, in one process. A connection would start a second one."""
+        is_listening = b"console listens" in (self.folder / "subject.err").read_bytes()
+        return is_listening and len(descendants(self._process.pid)) == 1
 
     def sleep_until_phase(self, phase_s: float) -> None:
         """Sleep for less than a second, until `phase_s` after the start of a scan."""
@@ -268,8 +273,3 @@ def _count_deliveries(row: str, devices: Plant, arrivals_log: Path, window: rang
         missing=0 if is_telegraf else missing,
         extra={f"{name} ms": ms for name, ms in percentiles([] if is_telegraf else latencies_ms).items()},
     )
-
-
-def _is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0

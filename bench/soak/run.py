@@ -21,7 +21,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
-from bench.harness.rig import ROOT, Proc, RigError, broker, running, wait_for
+from bench.harness.rig import ROOT, Proc, RigError, broker, descendants, running, wait_for
 from bench.operation.console import PASSWORD, wait_for_log_match
 from bench.soak import visitor
 from bench.soak.cycles import run_cycles
@@ -191,10 +191,12 @@ class Soak:
 
     async def _sample(self) -> None:
         pids, started_s = {name: process.pid for name, process in self._processes.items()}, time.monotonic()
+        holder = pids["console"]
         with self._samples_file.open("w") as file:
             for number in itertools.count(1):
                 for process in self._processes.values():
                     process.check()
+                pids["console"] = next(iter(descendants(holder)), holder)
                 self.samples.append(take_sample(pids, self._state))
                 elapsed_s = time.monotonic() - started_s
                 print(json.dumps({"seconds": round(elapsed_s), **self.samples[-1]}), file=file, flush=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -74,22 +73,18 @@ MUTATING_METHODS: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 class ConsoleApp:
     """The ASGI application and state of a console, without its listening sockets."""
 
-    def __init__(self, socket: Path, *, tls: ServerTls, cookie: str = "gateway-session") -> None:
-        """`socket` is the path of the gateway's local socket."""
+    def __init__(self, gateway: GatewayLink, *, tls: ServerTls, secret: bytes) -> None:
+        """`secret` is the key for the CSRF tokens of users who are logged in through a proxy."""
         self.image: Final = TagImage()
         self.tabs: Final = LiveTabs(self.image)
-        self.gateway: Final = GatewayLink(
-            socket,
-            tags=self._on_catalogue,
-            changed=self._on_changes,
-            alarms=self._on_alarm_counts,
-            lost=self._on_disconnect,
-        )
+        self.gateway: Final = gateway
+        gateway.on_tags, gateway.on_changes = self._on_catalogue, self._on_changes
+        gateway.on_alarms, gateway.on_lost = self._on_alarm_counts, self._on_disconnect
         self._tls: Final = tls
         self.listens_since_ns = 0  # when the console started listening on its current address
         self._tags: Final = TagRoutes(self.image)
         self.attention: Final = ChangeSubscription(self.gateway, self.image, tabs=lambda: self.tabs.count)
-        self.visitors: Final = Visitors(self.gateway, cookie=cookie)
+        self.visitors: Final = Visitors(self.gateway, cookie="gateway-session", secret=secret)
         self._proxies: Final = Proxies()
         self._bodies: Final = RequestBodies()
         self._parts: Final = all_parts()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import secrets
 import time
 from typing import Final
 
@@ -52,11 +51,11 @@ class _Session(msgspec.Struct):
 class Visitors:
     """Authenticates requests through the gateway and caches the results briefly."""
 
-    def __init__(self, gateway: GatewayLink, *, cookie: str) -> None:
+    def __init__(self, gateway: GatewayLink, *, cookie: str, secret: bytes) -> None:
         self._gateway: Final = gateway
         self.cookie: Final = cookie
         self._cache: Final[dict[tuple[str, str], tuple[float, Visitor | None]]] = {}
-        self._secret: Final = secrets.token_bytes(32)
+        self._secret: Final = secret
 
     async def find(self, connection: HTTPConnection) -> Visitor | None:
         """Return the authenticated visitor, or None if the client is not logged in. Raises

@@ -143,7 +143,7 @@ class Lifecycle(FleetMember):
         ).strip()
         assert output == "", output
         kilobytes = int(self.machine.run("ps", "-o", "rss=", "-p", pid))
-        return f"a dedicated user that sees no configuration or values, {kilobytes // 1000} MB"
+        return f"a dedicated user that sees no configuration or values, {kilobytes // 1000} MB when idle"
 
     def serves_programs(self) -> str:
         """Check that the storage service runs as a separate user, and only while its section

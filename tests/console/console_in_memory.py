@@ -13,6 +13,7 @@ import jinja2
 import msgspec
 from jinja2.bccache import Bucket
 
+from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import (
     VERSION,
     Catalogue,
@@ -131,7 +132,7 @@ _COMPILED_TEMPLATES: Final = _TemplateCache()
 
 def console(folder: Path) -> ConsoleApp:
     """Return a console that is not connected to a gateway."""
-    app = ConsoleApp(folder / "no-gateway", tls=ServerTls(folder))
+    app = ConsoleApp(GatewayLink(folder / "no-gateway"), tls=ServerTls(folder), secret=b"secret")
     app._frame._templates.bytecode_cache = _COMPILED_TEMPLATES
     return app
 

@@ -16,7 +16,7 @@ HEAVY = (
     "drivers",
 )
 PROGRAM = f"""
-import sys, gateway.console.server, gateway.console.page_list
+import sys, gateway.console.server, gateway.console.app, gateway.console.page_list
 assert not gateway.console.page_list.all_parts().errors
 print([name for name in {HEAVY} if name in sys.modules])
 """

@@ -59,7 +59,12 @@ BY_COMMAND: Final = {
         "gateway.runtime.runtime",
         "gateway.runtime.snapshots",
     ),
-    "console": ("gateway.aio.host.process", "gateway.cli.command_table", "gateway.console.server"),
+    "console": (
+        "gateway.api.web.web_server",
+        "gateway.cli.command_table",
+        "gateway.console.app",
+        "gateway.console.server",
+    ),
     "storage": (
         "gateway.aio.host.process",
         "gateway.cli.command_table",

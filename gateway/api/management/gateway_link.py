@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import socket
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -56,19 +57,16 @@ class GatewayLink(asyncio.Protocol):
         self,
         path: Path,
         *,
-        tags: Callable[[Tags], None],
-        changed: Callable[[Changes], None],
-        alarms: Callable[[AlarmCounts], None],
-        lost: Callable[[], None],
+        tags: Callable[[Tags], None] = lambda _: None,
+        changed: Callable[[Changes], None] = lambda _: None,
+        alarms: Callable[[AlarmCounts], None] = lambda _: None,
+        lost: Callable[[], None] = lambda: None,
     ) -> None:
         """`tags` is called with a new catalogue, `changed` once per second with value changes, and `lost`
         when the connection ends.
         """
-        self._alarms: Final = alarms
-        self._tags: Final = tags
         self._path: Final = path
-        self._changed: Final = changed
-        self._lost: Final = lost
+        self.on_tags, self.on_changes, self.on_alarms, self.on_lost = tags, changed, alarms, lost
         self._reader = FrameReader()
         self._transport: asyncio.Transport | None = None
         self._waiting: Final[dict[int, asyncio.Future[Reply]]] = {}
@@ -107,9 +105,29 @@ class GatewayLink(asyncio.Protocol):
             self._is_subscribed = is_wanted
             self._send(TagSubscription(is_wanted))
 
+    def quiet_descriptor(self) -> int | None:
+        """Return the connection's descriptor if nothing is in progress, for another process to adopt."""
+        transport = self._transport
+        if transport is None or not self.is_up or transport.get_write_buffer_size():
+            return None
+        if self._is_subscribed or self._waiting or self._reader.has_partial_frame:
+            return None
+        return int(transport.get_extra_info("socket").fileno())
+
+    async def adopt(self, connection: socket.socket, welcome: Welcome) -> None:
+        """Continue a connection whose handshake another process has received. Call this before `run`."""
+        if welcome.version != VERSION:  # the program was replaced: a new handshake reports the mismatch
+            connection.close()
+            return
+        self.welcome = welcome
+        self.connected.set()
+        await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=connection)
+
     async def run(self) -> None:
         """Connect to the gateway and keep reconnecting, until cancelled."""
         loop = asyncio.get_running_loop()
+        if self._transport is not None:
+            await self._closed.wait()
         expected_s = loop.time() + GATEWAY_START_S
         while True:
             self._closed.clear()
@@ -223,14 +241,14 @@ class GatewayLink(asyncio.Protocol):
         if was_up:
             self.connected.clear()
             self._lost_s = time.monotonic()
-            self._lost()
+            self.on_lost()
         self._closed.set()
 
     def _dispatch(self, message: Message) -> None:
         if isinstance(message, Changes):
-            self._changed(message)
+            self.on_changes(message)
         elif isinstance(message, AlarmCounts):
-            self._alarms(message)
+            self.on_alarms(message)
         elif isinstance(message, Settings):
             self.settings = message
             self.on_settings(message)
@@ -241,7 +259,7 @@ class GatewayLink(asyncio.Protocol):
             self._handler_tasks.add(task)
             task.add_done_callback(self._handler_tasks.discard)
         elif isinstance(message, Tags):
-            self._tags(message)
+            self.on_tags(message)
         elif isinstance(message, Reply):
             future = self._waiting.get(message.number)
             if future is not None and not future.done():

@@ -466,6 +466,11 @@ class FrameReader:
         self._buffer = bytearray()
         self._decode: Final = msgspec.msgpack.Decoder(Message).decode
 
+    @property
+    def has_partial_frame(self) -> bool:
+        """Whether the beginning of a frame has been received, but not its end."""
+        return bool(self._buffer)
+
     def receive(self, data: bytes) -> Iterator[Message]:
         """Add `data` to the buffer and yield each message that is now complete."""
         buffer = self._buffer

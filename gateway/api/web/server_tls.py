@@ -55,18 +55,18 @@ class ServerTls:
         Raises `NoCertificateError`.
         """
         self._names = tuple(names)
-        return self._use(await self._run_helper("prepare"))
+        return self.use(await self._run_helper("prepare"))
 
     async def install(self, certificate: bytes, key: bytes) -> CertificateInfo:
         """Install and use the site's own certificate.
 
         Raises `NoCertificateError` with the reason if it is invalid.
         """
-        return self._use(await self._run_helper("install", certificate + b"\0" + key))
+        return self.use(await self._run_helper("install", certificate + b"\0" + key))
 
     async def remove_custom(self) -> CertificateInfo:
         """Remove the site's own certificate and switch back to a generated one."""
-        return self._use(await self._run_helper("remove"))
+        return self.use(await self._run_helper("remove"))
 
     def authority(self) -> bytes | None:
         """Return the PEM certificate of the local CA that signs generated certificates, or None if there is
@@ -89,7 +89,8 @@ class ServerTls:
         except ChildJobError as error:
             raise NoCertificateError(error.stderr[-500:] or f"the certificate process {error}") from error
 
-    def _use(self, info: CertificateInfo) -> CertificateInfo:
+    def use(self, info: CertificateInfo) -> CertificateInfo:
+        """Load a certificate that has been prepared. Raises `NoCertificateError`."""
         if info != self.info:
             context = _new_context()
             try:

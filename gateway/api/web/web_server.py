@@ -78,6 +78,7 @@ class WebServer:
         self._closing: asyncio.TimerHandle | None = None
         self._was_full = False
         self._refused_requests = 0
+        self._last_closed_s = time.monotonic()
         self._opening: Final[dict[asyncio.Task[None], WebConnection]] = {}
         config = uvicorn.Config(
             self._handle,
@@ -136,6 +137,10 @@ class WebServer:
         turned_away = table.refused + table.evicted + self.buffering.evicted + self._refused_requests
         return ListenerLoad(connections=len(table), limit=table.connections_max, turned_away=turned_away)
 
+    def idle_s(self) -> float:
+        """Return for how long the server has had no connection."""
+        return 0.0 if len(self.table) else time.monotonic() - self._last_closed_s
+
     # Called by connections
 
     def warn(self, host: str, message: str, reason: str = "") -> None:
@@ -155,6 +160,7 @@ class WebServer:
         """Release the slot of a connection that has closed."""
         self.table.remove(connection)
         self.buffering.remove(connection)
+        self._last_closed_s = time.monotonic()
         if self._was_full:
             self._report_soon()
 

@@ -31,12 +31,16 @@ def console(context: click.Context, listen: str, state: Path | None) -> None:
     """
     if context.invoked_subcommand is not None:
         return
+    from gateway.aio.host.children import python_command
     from gateway.aio.host.process import run_process
+    from gateway.console.handover import HolderLink
     from gateway.console.server import ConsoleServer
 
     logging.getLogger("uvicorn").setLevel("WARNING")
     socket = find_console_socket(state)
-    run_process(lambda: ConsoleServer(socket, files=console_files(socket), listen=listen).run())
+    arguments = ("console", f"--state={socket.parent}", f"--listen={listen}")
+    holder = HolderLink(python_command("-m", "gateway.cli.main", *arguments))
+    run_process(lambda: ConsoleServer(socket, files=console_files(socket), listen=listen).run(holder))
 
 
 @console.command(short_help="Print the setup code for the first administrator.")

@@ -5,16 +5,13 @@ It prints its address, and ends when the gateway's process does.
 
 from __future__ import annotations
 
-import asyncio
 import logging
-import os
-import signal
 import sys
 from pathlib import Path
-from typing import Final
 
 from gateway.aio.host.process import run_process
 from gateway.cli.consoles.console_address import invitation
+from gateway.console.handover import HolderLink
 from gateway.console.server import ConsoleServer
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import CONSOLE_FILES, console_socket
@@ -22,10 +19,8 @@ from gateway.terminal.text import echo
 
 _log = logging.getLogger("gateway.console")
 
-PARENT_CHECK_S: Final = 1.0
 
-
-async def serve(state: Path, parent_pid: int, program: str = "") -> int:
+async def serve(holder: HolderLink, state: Path, program: str = "") -> int:
     """Serve the console of the gateway in `state`, and return the exit code."""
 
     def print_address(url: str) -> None:
@@ -37,25 +32,15 @@ async def serve(state: Path, parent_pid: int, program: str = "") -> int:
         else:
             echo("\n".join(["", *lines, ""]), err=True)  # not a log record, which the code must not enter
 
-    watcher = asyncio.create_task(_stop_without_parent(parent_pid))
     server = ConsoleServer(console_socket(state), files=state / CONSOLE_FILES, on_listening=print_address)
     try:
-        return await server.run()
+        return await server.run(holder)
     except GatewayError as error:
         _log.error("the console cannot start", extra={"reason": str(error)})
         return 1
-    finally:
-        watcher.cancel()
-
-
-async def _stop_without_parent(parent_pid: int) -> None:
-    while True:
-        await asyncio.sleep(PARENT_CHECK_S)
-        if os.getppid() != parent_pid:
-            os.kill(os.getpid(), signal.SIGTERM)
-            return
 
 
 if __name__ == "__main__":
     logging.getLogger("uvicorn").setLevel("WARNING")
-    run_process(lambda: serve(Path(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]))
+    _holder = HolderLink([sys.executable, *sys.orig_argv[1:]], parent_pid=int(sys.argv[2]))
+    run_process(lambda: serve(_holder, Path(sys.argv[1]), *sys.argv[3:]))

@@ -24,7 +24,7 @@ def test_expiring_certificate_is_renewed_while_console_runs(
     async def main() -> None:
         server = ConsoleServer(tmp_path / "no-gateway", files=tmp_path)
         reported: list[ConsoleState] = []
-        monkeypatch.setattr(server._app.gateway, "report_state", reported.append)
+        monkeypatch.setattr(server._gateway, "report_state", reported.append)
 
         # avoids a subprocess, which would not follow virtual time
         async def run_in_process(_operation: str, _data: bytes = b"") -> Any:

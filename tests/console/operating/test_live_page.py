@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Callable
 from datetime import datetime
@@ -39,12 +40,12 @@ def test_frozen_console_is_flagged_within_four_seconds_and_recovers(
     page = open_page("vera", "tags")
     page.wait_for_function("() => document.getElementById('clock')?.textContent.includes(':')")
     assert console.process is not None
-    console.process.send_signal(signal.SIGSTOP)
+    os.killpg(console.process.pid, signal.SIGSTOP)
     try:
         page.wait_for_selector("body.not-live", timeout=4000 + scaled_timeout(1) * 1000)
         assert "No data from the console" in page.locator("#not-live").text_content()
     finally:
-        console.process.send_signal(signal.SIGCONT)
+        os.killpg(console.process.pid, signal.SIGCONT)
     page.wait_for_selector("body:not(.not-live)")
 
 
