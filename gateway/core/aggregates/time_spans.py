@@ -19,6 +19,7 @@ NUMERIC_FUNCTIONS: Final = (
 )  # fmt: skip
 BOOLEAN_FUNCTIONS: Final = ("hours", "share", "starts")
 """The names of the aggregate functions for numeric and for Boolean values."""
+READING_FUNCTIONS: Final = ("count", "first")  # functions for which unchanged readings matter
 WINDOW_FUNCTIONS: Final = (*NUMERIC_FUNCTIONS, *BOOLEAN_FUNCTIONS, "sum")
 Unit: TypeAlias = Literal["step", "day", "week", "month", "year"]
 CALENDAR_UNITS: Final[dict[str, Unit]] = {"day": "day", "week": "week", "month": "month", "year": "year"}

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.aggregates.time_spans import READING_FUNCTIONS
 from gateway.core.batch import Batch, BatchCause
 from gateway.core.clock import NS_PER_S
 from gateway.core.history import Moment
@@ -28,7 +29,7 @@ from gateway.pipeline.windows.interrupted import InterruptedSpan
 from gateway.pipeline.windows.kept import KeptSpans
 from gateway.pipeline.windows.late import LateGroup
 from gateway.pipeline.windows.missing import BackfillRequest, MissingTag
-from gateway.pipeline.windows.plan import COUNTING_FUNCTIONS, READING_FUNCTIONS, WindowGroup, WindowPlan
+from gateway.pipeline.windows.plan import COUNTING_FUNCTIONS, WindowGroup, WindowPlan
 from gateway.pipeline.windows.proven_values import ProvenValues
 from gateway.pipeline.windows.reloading import moved_results
 from gateway.pipeline.windows.saved import (

@@ -19,7 +19,6 @@ from gateway.pipeline.flow.conversion.expressions import TagExpression, ValueAnd
 from gateway.pipeline.translate.expressions.expression import Kind, compile_expression
 
 _IDENTITY: Final = compile_expression("value", value=Kind.FLOAT)
-READING_FUNCTIONS: Final = ("count", "first")  # functions for which unchanged readings matter
 COUNTING_FUNCTIONS: Final = ("count", "starts")  # a repeated reading would count twice
 # These do not compare values with each other, so they count one for which an input was replaced or omitted.
 _LEVEL_FUNCTIONS: Final = frozenset({"mean", "min", "max", "percentile", "total", "hours", "share"})

@@ -97,17 +97,11 @@ counters:
   an extreme counts the bound that its input showed: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_an_extreme_includes_the_bound_that_its_input_showed]}
   known inputs raise the alarm of a window, but do not end it: {status: done, proof: [tests/pipeline/windows/test_doubtful_input.py::test_known_inputs_raise_the_alarm_of_a_window_but_do_not_end_it]}
   an expression within a window counts a bound:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "While an input is bad, the bound with which a calculated tag raises its alarm is a gap for an expression within a window, as in `hours(hottest > 200)`. The window's own alarm can then be missing."
-    remedy: "Use `usable` in the calculated tag, or put the alarm on it."
+    status: done
+    proof: [tests/pipeline/windows/test_arguments.py::test_a_condition_counts_while_the_known_inputs_settle_it, tests/pipeline/windows/test_arguments.py::test_a_bound_raises_only_the_alarm_that_it_justifies]
   a count of an expression includes every older event:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A window with `late` can miss an event that arrives after a newer one, if its argument is an expression, as in `count(load * 2)`. The result is not marked."
-    remedy: "Give the window the tag itself, as in `count(load)`."
+    status: done
+    proof: [tests/pipeline/windows/test_window_model.py, tests/pipeline/windows/test_arguments.py::test_a_count_includes_the_events_that_do_not_change_its_argument]
   a tag with prev knows of that outage: {status: done, proof: [tests/pipeline/windows/test_marks_and_alarms.py::test_a_tag_with_prev_alarms_after_an_outage_only_with_proof]}
   an average, count or latch with prev keeps no estimate: {status: done, proof: [tests/pipeline/windows/test_estimates_in_prev.py]}
   a meter whose first reading is a wrong 0 is recognised:

@@ -32,6 +32,7 @@ INPUTS = {  # the device's tag, the value of the input, and its functions
     "running": ("running", bool, ["hours", "share", "starts"]),
     "energy": ("energy", int, ["delta"]),
 }
+COARSE = "load // 40 * 2"  # most events do not change it
 
 
 @dataclass(frozen=True)
@@ -79,6 +80,8 @@ class Plant:
                 [each for each in INPUTS if device == POLLED or self.is_ordered or "*" not in each]
             )
             function, kind = rng.choice(INPUTS[name][2]), rng.choice(kinds[device])
+            if seed % 3 == 1 and name == "load * 2":
+                name, function = COARSE, {"std": "count", "slope": "first"}.get(function, function)
             self.windows[f"{device}/w{number}"] = Window(device, function, name, kind)
         self.tags = {name: str(window) for name, window in self.windows.items()}
         messages = [message for device in kinds for message in self._messages(device)]
@@ -123,7 +126,7 @@ class Plant:
 
     def readings(self, device, name):
         """Return what the model knows of an input."""
-        tag, calculate, _ = INPUTS[name]
+        tag, calculate = ("load", lambda load: load // 40 * 2) if name == COARSE else INPUTS[name][:2]
         return [
             Reading(values and calculate(values[tag]), dated, message.arrived, message.is_older)
             for message in self.messages

@@ -129,6 +129,7 @@ def test_windows_equal_the_model_or_are_marked_across_an_interruption(tmp_path, 
     check(plant, play(tmp_path, plant, plant.random.choice(PACKINGS), interruption), interruption)
 
 
-def test_the_argument_of_a_window_gets_the_values_from_a_history(tmp_path):
-    plant = Plant(70_007)
+@pytest.mark.parametrize("seed", [70_007, 910_128], ids=["from a history", "with equal values"])
+def test_the_argument_of_a_window_gets_older_events(tmp_path, seed):
+    plant = Plant(seed)
     check(plant, play(tmp_path, plant, "rows"))

@@ -79,7 +79,7 @@ class CalculatedTag:
             from gateway.pipeline.flow.calculated.tallies import TalliedExpression
 
             self.tallied = TalliedExpression(expression.reduced, self.slots, slots)
-        self.is_simple = self.is_stateless and point.rule is None and self.tallied is None
+        self.is_simple = self.is_stateless and not (point.rule or self.tallied or point.reports_repeats)
         self.has_scanned_dt = any(with_class) and "dt" in point.names
         self.follows_changes = self.has_own_scan and "dt" in point.names and "prev" in point.names
         self._is_rate = (

@@ -21,6 +21,7 @@ from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality, is_time_a_factor
 
 IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
+_READINGS: Final = frozenset({BatchCause.EVENT, BatchCause.INTERROGATION})
 _NOTHING_HIDDEN: Final[Mapping[int, ValueAndQuality]] = {}
 
 
@@ -74,6 +75,8 @@ class Evaluator:
                     self._alarms.set_result(tag, result, before)
                 else:
                     slots.set_result(tag.index, *result)
+            if tag.point.reports_repeats and instant.cause in _READINGS and not instant.is_retained:
+                slots.unreported.add(tag.index)
             if slots.has_times:
                 is_ours = slots.source_ns[tag.index] is None and not slots.qualities[tag.index] & BAD
                 tag.gateway_time_ns = instant.received_ns if is_ours else 0

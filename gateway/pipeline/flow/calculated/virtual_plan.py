@@ -92,6 +92,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     rule: RedundancyRule | QualityRule | None = None  # set if it can have a result despite bad inputs
     detector: DetectorSettings | None = None  # detector that is applied to the expression's result
     alarm: AlarmValues | None = None  # set if it can raise its alarm despite a bad input
+    reports_repeats: bool = False  # a window counts its readings, so an unchanged result is reported too
     start: Value = None  # initial value of `prev`
     unit_correction: tuple[str, str] | None = None  # the tag's own `corrected_unit`
     sources: frozenset[Source]

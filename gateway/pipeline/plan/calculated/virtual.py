@@ -3,33 +3,28 @@
 from __future__ import annotations
 
 import ast
-import math
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from gateway.config.keys.alarms import TagAlarm
+from gateway.config.keys.window_keys import parse_call
 from gateway.config.keys.zones import load_zone
 from gateway.config.resolve.calculated import CalculatedTag, InstantaneousTag
 from gateway.config.resolve.field_points import FieldPoints
 from gateway.config.site import ScanClass, Site, TagSpec
 from gateway.config.tags.device_tags import filter_tags, per_template
 from gateway.config.tags.virtual import VirtualTag, is_calculated, is_instantaneous
+from gateway.core.aggregates.time_spans import READING_FUNCTIONS
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
 from gateway.core.values.raw_conversion import ValueForm
 from gateway.pipeline.flow.calculated.redundant import RedundancyRule, redundancy_rule
-from gateway.pipeline.flow.calculated.virtual_plan import (
-    AlarmValues,
-    Source,
-    StateKey,
-    VirtualPlan,
-    VirtualPoint,
-)
+from gateway.pipeline.flow.calculated.virtual_plan import Source, StateKey, VirtualPlan, VirtualPoint
 from gateway.pipeline.flow.conversion.expressions import TagExpression
+from gateway.pipeline.plan.calculated.alarm_values import alarm_values, argument_values, with_alarm_values
 from gateway.pipeline.plan.calculated.input_origins import InputOrigins
 from gateway.pipeline.plan.calculated.signatures import Signatures, digest
 from gateway.pipeline.translate.expressions.expression import DETECTORS, KIND_OF, ExpressionError, Kind
@@ -74,6 +69,7 @@ def compile_virtual(
                  if (location := index.find_point(i.tag)) is not None}  # fmt: skip
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
+    bounded: set[str] = set()  # the tags with an `alarm`, and those that are calculated from one
     signatures = Signatures(FieldPoints(site))
     origins = InputOrigins(signatures.points)
     window_grids = {group.layout: (group.grid, group.spans_kept) for group in windows}
@@ -91,6 +87,11 @@ def compile_virtual(
             ]
             sources[name] = frozenset().union(*below)
         point = _point(compiled_tag, model, sources[name], site.time_zone)
+        if isinstance(model, InstantaneousTag):
+            device, _, tag = model.source.partition("/")
+            point = _as_argument(point, site.devices[device].tags[tag], bounded)
+        if point.alarm is not None or (bounded and any(i.tag in bounded for i in point.inputs)):
+            bounded.add(name)
         if window_grids and not model.scan and point.detector is None:
             input_grids, kept = zip(*[grids[i.tag] for i in point.inputs], strict=True)
             if len(set(input_grids)) == 1:
@@ -103,10 +104,10 @@ def compile_virtual(
         source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
     }
     used |= set(layout_of.values())
-    quality_aware = _with_dependants(points, lambda point: point.shown.expression.quality_rule)
+    quality_aware = _quality_aware(points)
     plan = VirtualPlan(
         quality_aware=quality_aware,
-        replacing=quality_aware | _with_dependants(points, lambda point: point.alarm),
+        replacing=quality_aware | bounded,
         awaiting_drivers=_awaiting_drivers(site, points) if quality_aware else frozenset(),
         points=tuple(points),
         layouts=tuple(
@@ -119,12 +120,10 @@ def compile_virtual(
     return plan, problems
 
 
-def _with_dependants(
-    points: Iterable[VirtualPoint], test: Callable[[VirtualPoint], object]
-) -> frozenset[str]:
+def _quality_aware(points: Iterable[VirtualPoint]) -> frozenset[str]:
     names: set[str] = set()
     for point in points:
-        if test(point) or (names and any(i.tag in names for i in point.inputs)):
+        if point.shown.expression.quality_rule or (names and any(i.tag in names for i in point.inputs)):
             names.add(point.shown.point.name)
     return frozenset(names)
 
@@ -359,26 +358,20 @@ def _point(
         unit_correction=model.unit_correction(),
         sources=sources,
     )
-    return (
-        virtual
-        if model.alarm is None
-        else msgspec.structs.replace(virtual, alarm=_alarm(virtual, model.alarm))
-    )
+    return with_alarm_values(virtual, alarm_values(model.alarm, point))
 
 
-def _alarm(point: VirtualPoint, alarm: TagAlarm) -> AlarmValues | None:
-    """Return the values that raise the alarm of a tag that is a plain function of its inputs, or a latch."""
-    if point.rule is not None or (point.is_stateful and not point.is_latch):
-        return None  # a test of quality or a vote has its own rule for bad inputs
-    limits = dict(alarm.limits())
-    states, bits = alarm.states(point.shown.point)
-    values = AlarmValues(
-        above=min((limits[name].limit for name in limits if name.startswith("high")), default=math.inf),
-        below=max((limits[name].limit for name in limits if name.startswith("low")), default=-math.inf),
-        states=states,
-        bits=bits,
-    )
-    return None if values == AlarmValues() else values
+def _as_argument(point: VirtualPoint, window: TagSpec, bounded: Container[str]) -> VirtualPoint:
+    """Adapt an internal tag to the function of its window. The tags `bounded` can show a bound."""
+    model = window.model
+    assert isinstance(model, VirtualTag)
+    if point.shown.point.tag != window.point.tag or (call := parse_call(model.expr)) is None:
+        return point  # a `while` condition
+    if call.function in READING_FUNCTIONS:
+        return msgspec.structs.replace(point, reports_repeats=True)
+    uses_bound = any(source.tag in bounded for source in point.inputs)
+    limits = alarm_values(model.alarm, window.point)
+    return with_alarm_values(point, argument_values(call.function, limits, uses_bound=uses_bound))
 
 
 def _with_key(point: VirtualPoint, signatures: Signatures, origins: InputOrigins) -> VirtualPoint:

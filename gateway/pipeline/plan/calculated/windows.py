@@ -12,7 +12,7 @@ from gateway.config.resolve.windows import condition_name, referenced_tag
 from gateway.config.site import Site, TagSpec
 from gateway.config.tags.virtual import VirtualTag
 from gateway.config.values import duration_text
-from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, SpanGrid
+from gateway.core.aggregates.time_spans import BOOLEAN_FUNCTIONS, READING_FUNCTIONS, SpanGrid
 from gateway.core.errors import Problem
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import INTERNAL_PREFIX, Layout, ValueType
@@ -30,7 +30,7 @@ from gateway.pipeline.plan.calculated.window_groups import (
 from gateway.pipeline.plan.calculated.window_identity import WindowKeys
 from gateway.pipeline.plan.calculated.window_order import WindowOrder
 from gateway.pipeline.plan.history_rule import journaled_columns, recorded_each_scan
-from gateway.pipeline.windows.plan import READING_FUNCTIONS, ValuePosition, WindowGroup, WindowPlan, WindowTag
+from gateway.pipeline.windows.plan import ValuePosition, WindowGroup, WindowPlan, WindowTag
 
 _TYPES: Final = {  # allowed input types by window function; the default is numbers
     "count": set(ValueType),

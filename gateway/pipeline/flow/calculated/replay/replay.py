@@ -79,6 +79,10 @@ class Replay:
                 for row, leaf in self._leaves_of(batch):
                     leaf.track.add_current(batch, row, leaf.column)
                     leaf.track.lose(batch.received_ns)  # its earlier changes were not recorded
+        for layout in columns if arriving is not None else ():
+            for result in self.graph.results.get(layout, {}).values():
+                if result.column in columns[layout] and len(result.leaves) == 1 and result.track.live:
+                    result.track.complete_ns = result.track.live.time_ns
 
     def resume_outages(self, lost_ns: Callable[[str], int]) -> None:
         """Record the bad results with which the previous run ended, so that a valid one follows them."""
@@ -356,7 +360,7 @@ class Replay:
             user: state
             for user in users
             if (state := states[user]) is not None
-            and (is_message or (shown := user.track.at(newest.time_ns)) is None or shown.state != state)
+            and (is_message or user.point.reports_repeats or not user.track.had(state, newest.time_ns))
         }
         return Moment(newest.time_ns if newest.is_event else None, events, results)
 

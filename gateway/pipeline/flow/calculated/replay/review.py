@@ -103,7 +103,9 @@ class Review:
                     elif new is None:
                         if self._would_seem_to_last(user.track.at(time_ns), time_ns):
                             results[user] = UNKNOWN
-                    elif new != old if rounds > 1 else self._is_missing(user, time_ns, old, new):
+                    elif self._is_uncounted(user, time_ns, events) or (
+                        new != old if rounds > 1 else self._is_missing(user, time_ns, old, new)
+                    ):
                         results[user] = new
             if results:
                 yield Moment(time_ns, events, results)
@@ -111,6 +113,13 @@ class Review:
         if any(states[leaf] != state for leaf, state in following.items()):
             states.update(following)
             self._graph.evaluate(users, states)
+
+    def _is_uncounted(self, result: Result, time_ns: int, events: Mapping[Leaf, Change]) -> bool:
+        """Return whether a new older event has no result yet, although a window counts each."""
+        if not result.point.reports_repeats:
+            return False
+        is_older = any(event.is_late for leaf, event in events.items() if leaf in result.leaves)
+        return is_older and time_ns in self._replayed and not result.track.exactly_at(time_ns)
 
     def _would_seem_to_last(self, shown: Change | None, time_ns: int) -> bool:
         """Return whether the result of an earlier replayed event needs an end."""

@@ -96,6 +96,11 @@ class ResultTrack(Track):
         self.counted: Final = Track()  # the states that tags with a memory have seen
         self.uncounted_ns: int | None = None  # they may lack late results from this time on
 
+    def had(self, state: ValueAndQuality, time_ns: int) -> bool:
+        """Return whether a state is known to have been in effect at a time."""
+        shown = self.at(time_ns) if time_ns >= self.complete_ns else None
+        return shown is not None and shown.state == state
+
     def was_out_at(self, time_ns: int) -> bool:
         """Return whether the live result was that of an outage at a time."""
         earlier = (self.changes[index] for index in range(self.index_at(time_ns), -1, -1))
