@@ -22,7 +22,7 @@ from gateway.pipeline.flow.reporting.batch_rows import picker
 
 if TYPE_CHECKING:  # detectors and tallies are loaded only when they are used
     from gateway.pipeline.flow.calculated.detectors import DetectorRunner
-    from gateway.pipeline.flow.calculated.joint_events import JointEvents
+    from gateway.pipeline.flow.calculated.event_queue import JointEvents
     from gateway.pipeline.flow.calculated.tallies import TalliedExpression
     from gateway.pipeline.flow.calculated.triggers import JointTags
 

@@ -9,7 +9,7 @@ A tag with inputs in several polled layouts waits for their scans, at most until
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
 previous scans, which `JointTags` keeps. An event of a layout that the tag polls ends the wait, but an extra
 read joins it. Likewise, a tag whose inputs have device times can wait for their other events of the same
-time (`joint_events.py`), at most 1 s and until any other event of its inputs. A scan waits with it.
+time (`joint_events.py`), at most 1 s. Later events and a scan wait with it.
 
 A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
 A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an
@@ -133,8 +133,9 @@ class Calculator:
             if rows and (batch.part is None or (batch.part is ScanPart.NAMED and source.joints)):
                 yield from self._after_events(source, batch, instant)
             if pending:
-                yield from self.pending.after(pending)
-                self._expect(min(joint.end_ns for joint in pending))
+                yield from self.pending.end_due(pending, batch.monotonic_ns)
+                if ends_ns := [joint.end_ns for joint in pending if joint.queue]:
+                    self._expect(min(ends_ns))
         source.read_ns, source.is_stale = batch.monotonic_ns, False
         if joints:
             source.is_silent = _is_lost(batch)
@@ -208,9 +209,8 @@ class Calculator:
 
     def stop_waiting(self, now_ns: int, *, only_overdue: bool = True) -> Iterator[Batch]:
         """Yield the results of the instants that lack scans or events."""
-        yield from self.pending.end(
-            [at for at in self.pending.open if now_ns >= at.end_ns or not only_overdue]
-        )
+        pending = self.pending
+        yield from pending.end_due(pending.open, now_ns) if only_overdue else pending.end(pending.open)
         yield from self.finish_delayed(now_ns)
         for joint in sorted(self._waiting, key=lambda joint: len(joint.layouts)):
             if joint.is_open and (now_ns >= joint.scan.end_ns or not only_overdue):

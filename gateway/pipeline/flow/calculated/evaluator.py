@@ -44,11 +44,13 @@ class Evaluator:
         self._unsaved_totals: Final[dict[CalculatedTag, None]] = {}
         self._unsaved_edges: Final[dict[CalculatedTag, None]] = {}  # those that are discrete
 
-    def calculate(self, tags: Iterable[CalculatedTag], instant: Instant) -> None:
+    def calculate(
+        self, tags: Iterable[CalculatedTag], instant: Instant, *, skips_pending: bool = True
+    ) -> None:
         """Calculate tags, which must be in order, for an instant at which an input of each was read."""
         slots = self._slots
         for tag in tags:
-            if tag.events is not None and tag.events.instant is not None:
+            if tag.events is not None and tag.events.instant is not None and skips_pending:
                 if tag.has_own_scan:
                     self._scan_held_inputs(tag, instant)
                 continue

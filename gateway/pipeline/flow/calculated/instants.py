@@ -51,6 +51,13 @@ def event_at(received_ns: int, monotonic_ns: int, cause: BatchCause = BatchCause
     return Instant(received_ns, monotonic_ns, cause, BatchKind.EVENT)
 
 
+def dated_from(instant: Instant, other: Instant) -> Instant:
+    """Return an instant with the time of another if that is later."""
+    if instant.monotonic_ns >= other.monotonic_ns:
+        return instant
+    return replace(instant, received_ns=other.received_ns, monotonic_ns=other.monotonic_ns)
+
+
 def is_state(point: Point) -> bool:
     """Return whether a tag is a boolean or has named states, as opposed to a measurement."""
     return point.type is ValueType.BOOL or bool(point.labels or point.states)
@@ -160,10 +167,8 @@ class JointScan:
 
     def follow(self, other: Instant) -> None:
         """Date the open instant no earlier than one that has overtaken it."""
-        if self.instant is not None and self.instant.monotonic_ns < other.monotonic_ns:
-            self.instant = replace(
-                self.instant, received_ns=other.received_ns, monotonic_ns=other.monotonic_ns
-            )
+        if self.instant is not None:
+            self.instant = dated_from(self.instant, other)
 
     def close(self, now_ns: int) -> Instant:
         """Stop waiting, and return the instant."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final, TypeAlias
 
 from gateway.core.batch import Batch
@@ -13,7 +14,7 @@ from gateway.pipeline.flow.calculated.edges import find_edges, inputs_behind
 from gateway.pipeline.flow.calculated.evaluator import Evaluator
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.results import ResultBlock
-from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots
+from gateway.pipeline.flow.calculated.slots import NEVER_READ, Slots, SlotState
 from gateway.pipeline.flow.calculated.triggers import Dependants, InputLayout, JointTags
 from gateway.pipeline.flow.calculated.virtual_plan import Source, VirtualPlan
 from gateway.pipeline.flow.scans.schedule import ScanGrid
@@ -123,6 +124,27 @@ class Network:
             values, qualities = tag.pick(self.slots.values), tag.pick(self.slots.qualities)
             proven = self.evaluator.proven_inputs(tag, values, qualities) if any(qualities) else None
             tag.advance(values, qualities, instant, proven)
+
+    @contextmanager
+    def rewound(
+        self, earlier: Mapping[int, SlotState], between: Iterable[CalculatedTag], instant: Instant
+    ) -> Iterator[None]:
+        """Let a block see earlier states of some inputs, also through the stateless tags `between`."""
+        slots, dates = self.slots, dict[CalculatedTag, int]()
+        current, unreported = {slot: slots.state(slot) for slot in earlier}, set(slots.unreported)
+        for slot, state in earlier.items():
+            slots.restore(slot, state)
+        for tag in between:
+            is_affected = tag.is_outdated or not current.keys().isdisjoint(tag.slots)
+            if is_affected and tag.index not in slots.hidden:
+                current[tag.index], dates[tag] = slots.state(tag.index), tag.gateway_time_ns
+                self.evaluator.calculate((tag,), instant, skips_pending=False)
+        slots.unreported.intersection_update(unreported)
+        yield
+        for slot, state in current.items():
+            slots.restore(slot, state)
+        for tag, date_ns in dates.items():
+            tag.is_outdated, tag.gateway_time_ns = True, date_ns
 
     def spread(
         self,

@@ -11,10 +11,18 @@ figures:
   a tag learns how far apart such events arrive: {status: done, proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_a_tag_learns_how_far_apart_the_events_of_one_time_arrive]}
   a scan between such events follows them: {status: done, proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_a_scan_between_the_events_of_one_time_follows_them]}
   events with the same time are one instant in any order of arrival:
+    status: done
+    proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py::test_another_event_between_the_events_of_one_time_follows_them]
+  so they are however far apart they arrive:
+    status: exempt
+    risk: wrong
+    when: "Events with the same time are calculated one after the other if they arrive further apart than the tag has [learned to wait](../connect/tags.md#when-a-tag-is-calculated) since the start, which is at most 1 s. A sum or group signal then shows the state between them as good."
+    remedy: "Give the alarm an `on_delay`. Send a device's values that belong together in one message."
+    why: "no event says that another will follow, and a longer wait would delay alarms"
+  so they are whatever comes between them:
     status: todo
     kind: defect
     risk: wrong
-    when: "Events with the same time are calculated one after the other if they arrive further apart than the tag has [learned to wait](../connect/tags.md#when-a-tag-is-calculated) since the start, which is at most 1 s. So they are if another event of the tag's inputs, or the end of a replay or of a scan period, comes between them, or a scan if they are of one device. A sum or group signal then shows the state between them as good."
-    remedy: "Give the alarm an `on_delay`. Send a device's values that belong together in one message."
-    why: "a longer wait would delay alarms, and a tag has only one pending instant"
-    proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_another_event_between_the_events_of_one_time_follows_them]
+    when: "The wait for such events ends early when a replay ends. If the tag also has a polled input, a scan can end it. If it uses a total or latch of only some of its inputs, any other event does."
+    remedy: "Calculate the part that has device times in a tag of its own, and give totals a `scan`."
+    why: "scans and the state of totals have no place in the queue of instants"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from gateway.core.batch import Batch
 from gateway.core.point import Value
@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 NEVER_READ: Final = BAD | NOT_YET_READ
 UNKNOWN_BITS: Final = BAD | PARTIAL | STALE  # such a value justifies no alarm beside a bad one
+
+SlotState: TypeAlias = tuple[Value, Quality, int | None, Quality, tuple[float, float] | None]
+"""A value, its quality, its device time, the quality of that time, and its bound."""
 
 
 class Slots:
@@ -99,6 +102,20 @@ class Slots:
     def result(self, slot: int) -> ValueAndQuality:
         """Return the result of a calculated tag, even if it is overridden."""
         return self.hidden.get(slot) or (self.values[slot], self.qualities[slot])
+
+    def state(self, slot: int) -> SlotState:
+        """Return all that the users of a slot see."""
+        time = self.source_ns[slot], self.time_quality[slot]
+        return self.values[slot], self.qualities[slot], *time, self.bounds.get(slot)
+
+    def restore(self, slot: int, state: SlotState) -> None:
+        """Return to a `state`."""
+        value, quality, self.source_ns[slot], self.time_quality[slot], bound = state
+        self.set(slot, value, quality)
+        if bound is None:
+            self.bounds.pop(slot, None)
+        else:
+            self.bounds[slot] = bound
 
     def set_gateway_time(self, slot: int) -> None:
         """Record that no device has a time for a result."""

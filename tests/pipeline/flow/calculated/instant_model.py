@@ -95,8 +95,8 @@ def count_of_good(text, names):
 def instants(inputs, readings):
     """Yield the instants in which these tags were read, each as its readings, in the order of their effect.
 
-    Events take effect in the order of their arrival. A scan does when each of the devices has responded,
-    or when the next one begins. A device that was lost is not awaited.
+    The events that arrive within a wait take effect in the order of their times. A scan does when each of the
+    devices has responded, or when the next one begins. A device that was lost is not awaited.
     """
     devices = {name.partition("/")[0] for name in inputs if name.startswith("plc")}
     lost, awaited, responses, scan = set(), set(), {}, None

@@ -104,6 +104,7 @@ class Plant:
         self.chance = random.Random(seed)
         stations = STATIONS[:1] if seed in REGRESSIONS else STATIONS
         self.sizes = [1, 1, 2] if seed in REGRESSIONS else [1, 2, 3, 4]  # of the events with one time
+        self.may_interleave = seed % 2 == 0 and seed not in REGRESSIONS
         self.reported = {name: value for station in stations for name, value in station.items()}
         text, self.devices, self.formulas = generated_site(self.chance, self.reported)
         self.rig, self.readings = ReplayRig(text), [Reading(station) for station in stations]
@@ -159,12 +160,18 @@ class Plant:
             rig.configure()
 
     def send_buffer(self):
-        """Each frame has events of one station, so those of one time arrive in several frames."""
+        """Each frame has events of one station, so those of one time arrive in several frames.
+
+        The stations may also send one after the other.
+        """
         rows = []
         for events, at_ns in self.buffer:
             stations = [name[0] for name in events]
             names = sorted(events, key=lambda name: stations.index(name[0]))
             rows += [(name, events[name], at_ns) for name in names]
+        if self.may_interleave and self.chance.random() < 0.5:
+            order = self.chance.sample("xyz", 3)
+            rows.sort(key=lambda row: order.index(row[0][0]))
         for number, (_, frame) in enumerate(groupby(rows, key=lambda row: row[0][0])):
             if number:
                 self.rig.wait(self.chance.choice([0, 1, 8]))

@@ -83,7 +83,6 @@ def test_a_scan_between_the_events_of_one_time_follows_them(expr, has_partner):
     )
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="an event with another time ends the wait")
 def test_another_event_between_the_events_of_one_time_follows_them():
     rig = ReplayRig(SITE + "      site: {expr: x/p + y/p + y/u}\n")
     rig.put([("x/p", 50.0, rig.now)])
@@ -95,6 +94,56 @@ def test_another_event_between_the_events_of_one_time_follows_them():
     rig.put([("y/p", 50.0, at_ns)])
     rig.wait(1000)
     assert shown(rig, "site") == {401, 402}
+
+
+@pytest.mark.parametrize("policy", [{}, MESSAGES])
+def test_stations_that_send_their_samples_one_after_the_other(policy):
+    rig = started(**policy)
+    times = [rig.now - age_ms * MS for age_ms in (900, 600, 300)]
+    for name, values in (("x/p", (350.0, 50.0, 300.0)), ("y/p", (51.0, 352.0, 103.0))):
+        rig.put([(name, value, at_ns) for value, at_ns in zip(values, times, strict=True)])
+        assert rig.current("double") == (600, 0)
+        rig.wait(50)
+    assert [record[:2] for record in rig.records("spare")[-3:]] == [*zip(times, (99, 98, 97), strict=True)]
+    assert (shown(rig, "power"), rig.current("added")) == ({400, 401, 402, 403}, (1606, 0))
+
+
+def test_a_result_that_has_waited_behind_another_has_the_time_of_its_event():
+    rig = ReplayRig(SITE + '      busy: {expr: "any(x/runs, y/runs, x/p > 99)"}\n')
+    rig.respond({"x/runs": False, "x/p": 1.0})
+    rig.respond({"y/runs": False})
+    rig.wait(5000)
+    times = [rig.now - age_ms * MS for age_ms in (90, 60, 30)]
+    for name, value, at_ns in zip(("x/runs", "x/runs", "y/runs"), (True, False, True), times, strict=True):
+        rig.put([(name, value, at_ns)])
+    rig.wait(100)
+    expected = [*zip(times, (True, False, True), strict=True)]
+    assert [record[:2] for record in rig.records("busy")[-3:]] == expected
+
+
+def test_a_scan_class_sees_the_last_whole_instant_of_a_queue():
+    rig = ReplayRig(SITE.partition("      power:")[0] + "      sampled: {expr: x/p + y/p, scan: 1s}\n")
+    rig.wait(950)
+    rig.put([("x/p", 1.0, rig.now - 900 * MS), ("x/p", 50.0, rig.now - 900 * MS)])
+    rig.put([("x/p", 350.0, at_ns := rig.now)])
+    rig.put([("y/p", 350.0, rig.now - 900 * MS)])
+    rig.wait(70)
+    assert rig.current("sampled") == (400, 0)
+    rig.put([("y/p", 51.0, at_ns)])
+    rig.wait(1000)
+    assert shown(rig, "sampled") == {400, 401}
+
+
+def test_older_events_delay_a_result_by_at_most_a_second():
+    rig = ReplayRig(SITE + "      site: {expr: x/p + x/u + y/p}\n")
+    rig.put([("x/p", 0.0, start_ns := rig.now), ("x/u", 0.0, start_ns)])
+    rig.put([("y/p", 0.0, start_ns)])
+    rig.wait(5000)
+    rig.put([("y/p", 1000.0, rig.now)])
+    for number in range(1, 21):
+        rig.put([("x/p", float(number), start_ns + number * 50 * MS)])
+        rig.wait(50)
+    assert rig.current("site") == (1020, 0)
 
 
 def test_stations_that_hand_over_duty():

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from gateway.core.batch import Batch, BatchKind, columns_of
 from gateway.core.quality import GOOD
 from gateway.pipeline.flow.calculated.evaluator import IN_TRANSIT_NS
 from gateway.pipeline.flow.calculated.formulas import Known
-from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node, Result
+from gateway.pipeline.flow.calculated.replay.graph import Graph, Leaf, Node
 from gateway.pipeline.flow.calculated.replay.tracks import Change
 from gateway.pipeline.flow.reporting.batch_rows import expand_column, item_at
 
 
 def date_results(
-    batch: Batch, events: Mapping[Leaf, Change], graph: Graph, aware: Collection[str], *, is_replay: bool
+    batch: Batch,
+    events: Mapping[Leaf, Change],
+    graph: Graph,
+    aware: Collection[str],
+    *,
+    is_replay: bool,
+    rewound: Collection[str] = (),
 ) -> None:
-    """Set the times in a batch of the results of `events`. `aware` is `VirtualPlan.quality_aware`."""
+    """Set the times in a batch of the results of `events`.
+
+    `aware` is `VirtualPlan.quality_aware`. The results do not include the later events of the tags `rewound`.
+    """
     results = graph.results.get(batch.layout)
     if results is None or batch.kind is not BatchKind.EVENT:
         return
@@ -31,7 +40,8 @@ def date_results(
         if time_ns == times[row] or (result.name in aware and not all(map(_is_good, result.leaves))):
             continue
         state = batch.values[row], item_at(batch.quality, row)
-        if not _held_at(time_ns, result, own, is_replay=is_replay):
+        others = (leaf for leaf in result.leaves if leaf not in own and leaf.name not in rewound)
+        if not _held_at(time_ns, others, is_replay=is_replay):
             settling: dict[Node, Known] = {leaf: event.state for leaf, event in own.items()}
             if graph.state_of(result, settling) != state:
                 continue
@@ -62,10 +72,10 @@ def _is_good(leaf: Leaf) -> bool:
     return not leaf.track.is_out and not leaf.track.changes[-1].state[1]
 
 
-def _held_at(time_ns: int, result: Result, events: Collection[Leaf], *, is_replay: bool) -> bool:
+def _held_at(time_ns: int, others: Iterable[Leaf], *, is_replay: bool) -> bool:
     """Return whether the other inputs had their current states at the time of the events."""
-    for leaf in result.leaves:
-        if leaf not in events and not leaf.track.is_unchanged_since(time_ns):
+    for leaf in others:
+        if not leaf.track.is_unchanged_since(time_ns):
             # a polled value that changes all the time is read while the event is in transit
             is_polled = not (is_replay or leaf.track.origin.is_timed)
             if not (is_polled and leaf.track.is_unchanged_since(time_ns + IN_TRANSIT_NS)):

@@ -54,6 +54,7 @@ class Replay:
         self._uncounted: Final[set[Result]] = set()  # group signals whose counters may lack late results
         self._unsettled: set[str] = set()  # the totals that may lack events which wait here
         self._log = WaitingLog()
+        self._dated: Batch | None = None  # the last result of an instant that has waited
         self._touched: Final[set[Leaf | Result]] = set()  # since `take_positions`, while a result is due
         self._totals: Final = {
             tag.point.shown.point.name: tag for tag in calculated.network.tags if tag.point.is_total
@@ -208,22 +209,24 @@ class Replay:
                 return
         live = select_rows(batch, [n for n in range(len(batch.values)) if n not in past]) if past else batch
         for result in calculate(live):
-            if events:
+            if events and result is not self._dated:
                 aware = self._calculated.plan.quality_aware
                 date_results(result, events, self.graph, aware, is_replay=is_replay)
             yield result
 
-    def _date_instant(self, result: Batch, read: Collection[int]) -> None:
-        """Like `after`, for the results of an instant that has waited. These slots still have its events."""
-        slots, events = self._calculated.network.slots, dict[Leaf, Change]()
-        for slot in read:
-            if isinstance(leaf := self.graph.nodes.get(slots.names[slot]), Leaf) and leaf.track.changes:
-                last = leaf.track.changes[-1]
-                if last.is_event and not last.time_quality and last.time_ns == slots.source_ns[slot]:
-                    events[leaf] = last
+    def _date_instant(self, result: Batch, read: Mapping[int, int], later: Collection[int]) -> None:
+        """Like `after`, for the results of an instant that has waited. See `PendingInstants.date`."""
+        names, nodes, events = self._calculated.network.slots.names, self.graph.nodes, dict[Leaf, Change]()
+        for slot, time_ns in read.items():
+            if isinstance(leaf := nodes.get(names[slot]), Leaf):
+                for event in leaf.track.exactly_at(time_ns)[-1:]:
+                    if event.is_event and not event.time_quality:
+                        events[leaf] = event
+        self._dated = result
         if events:
             is_replay = any(event.time_ns in self._replayed for event in events.values())
-            date_results(result, events, self.graph, self._calculated.plan.quality_aware, is_replay=is_replay)
+            aware, rewound = self._calculated.plan.quality_aware, {names[slot] for slot in later}
+            date_results(result, events, self.graph, aware, is_replay=is_replay, rewound=rewound)
 
     def _lacks_current_value(self, leaf: Leaf) -> bool:
         return leaf.track.is_out or leaf in self._withheld
