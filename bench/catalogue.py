@@ -54,6 +54,7 @@ from bench.operation import (
     costs,
     default_site,
     large_sites,
+    pauses,
     regressions,
     released,
     reloading,
@@ -203,5 +204,6 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
         "fleet bytes": lambda: fleet_bytes.measure_update_bytes(folder / "fleet-bytes"),
         "large sites": lambda: large_sites.measure_large_sites(folder / "large-sites", plan),
         "reload": lambda: reloading.measure_reloads(folder, plan),
+        "pauses": lambda: pauses.measure_pauses(folder / "pauses"),
         "command line": lambda: command_line.measure_command_line(programs, folder, plan),
     }

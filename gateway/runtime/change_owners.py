@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from gateway.api.ports import Ports
 from gateway.core.changes.change_plan import Change, Consequence
@@ -28,12 +28,15 @@ from gateway.pipeline.status.status import Status
 from gateway.runtime.core import Core
 
 Owner: TypeAlias = Callable[[Change], Iterable[Consequence]]
-"""Says what a change does to one kind of state. It runs in the event loop and changes nothing."""
+"""Says what a change does to one kind of state. It changes nothing."""
+IN_THREAD: Final = frozenset({"served addresses", "served values"})
+"""The owners whose work grows with the tags. The others read the event loop's state, and run there."""
 
 
 def owners(core: Core, ports: Ports, holds: Holds) -> Iterator[tuple[str, Owner]]:
     """Yield each owner, with the name under which its failure is reported."""
-    yield "served addresses", partial(served_consequences, core.addresses, core.deliveries)
+    waiting = {item.consumer for item, _, records in core.deliveries.backlogs() if records}
+    yield "served addresses", partial(served_consequences, core.addresses, waiting)
     yield "served values", served_value_consequences
     yield "bridges", partial(bridge_consequences, holds.bridges)
     yield "devices", device_consequences

@@ -172,7 +172,7 @@ class ChangePlanner(MonitoredPart):
         self, old: bytes, new: bytes, before: Holds, *, is_start: bool, is_rollback: bool = False
     ) -> tuple[Plan, Holds, list[str]]:
         """Return the plan, the holds after the change, and the tags to inhibit."""
-        from gateway.runtime.change_owners import owners  # most runs see no change
+        from gateway.runtime.change_owners import IN_THREAD, owners  # most runs see no change
 
         holds, ambiguous, returning = before, dict[str, str](), list[str]()
         change, entries = await self._worker.run(partial(_compare, old, new, before, is_start=is_start))
@@ -189,10 +189,11 @@ class ChangePlanner(MonitoredPart):
             ambiguous = answers_to({**before.origins.reuses(), **reuses})["names"]
         entries += await self._worker.run(partial(name_consequences, change, ambiguous))
         with _reporting_failure("topics", entries):
-            entries += await self._worker.run(lambda: list(topic_consequences(change)))
+            entries += await self._worker.run(partial(_listed, topic_consequences, change))
         for name, owner in owners(ports.host(Core), ports, before):
             with _reporting_failure(name, entries):
-                entries += owner(change)
+                ask = partial(_listed, owner, change)
+                entries += await self._worker.run(ask) if name in IN_THREAD else ask()
         for feature in features().usable:
             if feature.declared.change_plan or feature.declared.removal_warnings:
                 with _reporting_failure(feature.name, entries):
@@ -213,6 +214,10 @@ class ChangePlanner(MonitoredPart):
                 for text in await feature.load(declared.removal_warnings)(self._ports(), removal)
             ]
         return entries
+
+
+def _listed(owner: Callable[[Change], Iterable[Consequence]], change: Change) -> list[Consequence]:
+    return list(owner(change))
 
 
 def _stored_overrides(file: InterventionFile) -> Iterable[Intervention]:

@@ -238,7 +238,7 @@ class Core:
         self.addresses: Final = ServedAddresses(
             AtomicFile(filesystem, state / SERVED_ADDRESSES), store.probation
         )
-        self.addresses.prepare(compiled)
+        self.prepare(compiled)
         self.earlier_events: Final = EarlierEvents(
             filesystem,
             state / SERVED_EVENTS,
@@ -321,6 +321,14 @@ class Core:
         # looked up on each call, because each configuration has its own image
         return self.hub.image.find(device, tag)
 
+    def prepare(self, compiled: CompiledSite, *, is_rollback: bool = False) -> None:
+        """Do the part of `apply` that grows with the tags, and changes nothing yet. Safe in a thread."""
+        self.addresses.prepare(compiled, is_rollback=is_rollback)
+        image = Image(compiled.layouts)
+        last_values = plan_last_values(compiled.site, compiled.virtual, image)
+        self.hub.last_values.compute_keys(last_values)
+        self._prepared = image, last_values
+
     def apply(
         self, compiled: CompiledSite, connect: Callable[[CompiledSite], Iterable[Subscription]]
     ) -> None:
@@ -354,7 +362,7 @@ class Core:
         self.earlier_events.send_new_points()
 
     def _configure_hub(self, compiled: CompiledSite, streams: Iterable[Subscription]) -> None:
-        site, image, policies = compiled.site, Image(compiled.layouts), self.links.time_policies()
+        site, (image, last_values), policies = compiled.site, self._prepared, self.links.time_policies()
         plan = HubPlan(
             image=image,
             streams=streams,
@@ -364,7 +372,7 @@ class Core:
             stale_after_ns=stale_after(site, filter(image.has, policies)),
             expressions=compiled.expressions.blocks,
             intermediate_ns=intermediate_times(site, compiled.layouts),
-            last_values=plan_last_values(site, compiled.virtual, image),
+            last_values=last_values,
             calculated=compiled.virtual,
         )
         points = FieldPoints(site, compiled.links, compiled.disabled_links)

@@ -190,7 +190,7 @@ class Reloader:
         compiled.bridges = with_stopped_routes(compiled.bridges, holds.bridges)
         log_plan(plan)
         self.notices += tuple([one_line(entry) for entry in plan if entry.subject == KEPT_PATHS])
-        await self._worker.run(partial(self._core.addresses.prepare, compiled, is_rollback=is_rollback))
+        await self._worker.run(partial(self._core.prepare, compiled, is_rollback=is_rollback))
         self._status.refused = ()
         await self._finish_commands(compiled)
         await self._core.links.drain(compiled)

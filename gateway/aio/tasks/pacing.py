@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from gateway.aio.environment import current_environment
 
 SLICE_NS: Final = 5_000_000
 """How long a loop over input runs before it yields to other callbacks."""
+LONG_READ_NS: Final = 500_000
+"""Shorter reads are not counted, so that ordinary scans schedule no extra callback."""
+_TURN_NS: Final = 4 * SLICE_NS
 
 
 class Pacer:
@@ -25,3 +32,47 @@ class Pacer:
         if self._monotonic_ns() >= self._due_ns:
             await asyncio.sleep(0)
             self._due_ns = self._monotonic_ns() + SLICE_NS
+
+
+class ReadTurns:
+    """Keeps the reads of many connections, which may all be ready at once, from adding up to a long pause.
+
+    When an iteration of the event loop has used its time, further reads wait in a queue. Each iteration then
+    gives the same time to that queue and to new reads. Connections that were read recently go first, because
+    they have the shortest scans.
+    """
+
+    __slots__ = ("_order", "_spent_ns", "_waiting", "is_over")
+
+    def __init__(self) -> None:
+        self.is_over = False
+        self._spent_ns = 0
+        self._waiting: Final[list[tuple[int, int, Callable[[], None]]]] = []
+        self._order: Final = count()
+
+    @staticmethod
+    def of(loop: asyncio.AbstractEventLoop) -> ReadTurns:
+        """Return the turns that all connections of an event loop share."""
+        return _turns.setdefault(loop, ReadTurns())
+
+    def add(self, took_ns: int) -> None:
+        """Count a read that took at least `LONG_READ_NS`."""
+        if not self._spent_ns:
+            asyncio.get_running_loop().call_soon(self._next_turn)
+        self._spent_ns += took_ns
+        self.is_over = self._spent_ns >= _TURN_NS
+
+    def defer(self, read: Callable[[], None], last_read_ns: int) -> None:
+        """Queue a read. Call this only while `is_over`."""
+        heappush(self._waiting, (-last_read_ns, next(self._order), read))
+
+    def _next_turn(self) -> None:
+        self._spent_ns, self.is_over = 1, False  # not 0, so that `add` schedules nothing
+        while self._waiting and not self.is_over:
+            heappop(self._waiting)[-1]()
+        self._spent_ns, self.is_over = 0, False
+        if self._waiting:
+            self.add(1)
+
+
+_turns: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, ReadTurns]] = WeakKeyDictionary()

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
-from gateway.aio.tasks.pacing import SLICE_NS
+from gateway.aio.tasks.pacing import LONG_READ_NS, SLICE_NS, ReadTurns
 from gateway.aio.transport import keepalive
 from gateway.aio.transport.close_cause import CloseCause
 from gateway.aio.transport.closing import wait_flushed
@@ -143,6 +143,7 @@ class Pump(Receiver):
         "_on_made",
         "_on_send_progress",
         "_owner",
+        "_read_ns",
         "_reason",
         "_received_before",
         "_reports_drain",
@@ -153,6 +154,7 @@ class Pump(Receiver):
         "_timer",
         "_traffic",
         "_transport",
+        "_turns",
         "_whole_bytes",
         "close_cause",
         "error",
@@ -221,6 +223,8 @@ class Pump(Receiver):
         self._is_reading_paused = False  # set by `pause_reading`
         self._backlog = b""  # received data deferred to the next event loop iteration
         self._spent_ns = 0  # time spent on large reads since the last yield to the event loop
+        self._turns = ReadTurns.of(loop)
+        self._read_ns = 0
         self._reason = ""
 
     # Methods for the owner
@@ -436,6 +440,9 @@ class Pump(Receiver):
         whole_bytes, self._whole_bytes = self._whole_bytes, _CHUNK_BYTES
         if self._backlog:  # TLS may deliver what it has decrypted although reading is paused
             self._backlog += data
+        elif self._turns.is_over and self._device_socket is not None:
+            self._postpone(data)
+            self._turns.defer(self._receive_backlog, self._read_ns)
         elif len(data) <= whole_bytes or self._is_datagram:
             self._receive(data)
         else:
@@ -451,14 +458,19 @@ class Pump(Receiver):
             if self._transport is None or self._reason:
                 return
             if self._spent_ns >= SLICE_NS:
-                self._backlog = data[start:]
-                if not self._is_reading_paused and not self._is_gathering:
-                    self._transport.pause_reading()
+                self._postpone(data[start:])
                 self._loop.call_soon(self._receive_backlog)
                 return
             self._receive(data[start : start + _CHUNK_BYTES])
             now_ns = self._clock.monotonic_ns()
             self._spent_ns, last_ns = self._spent_ns + now_ns - last_ns, now_ns
+
+    def _postpone(self, data: bytes) -> None:
+        self._backlog = data
+        if self._transport is not None and not (
+            self._is_reading_paused or self._is_gathering or self._reason
+        ):
+            self._transport.pause_reading()
 
     def _receive_backlog(self) -> None:
         if self._backlog:
@@ -472,9 +484,12 @@ class Pump(Receiver):
             if self._on_first_data is not None:
                 self._on_first_data()
                 self._on_first_data = None
-            events = self._session.receive(data, self._clock.monotonic_ns())
+            now_ns = self._read_ns = self._clock.monotonic_ns()
+            events = self._session.receive(data, now_ns)
             if events:
                 self._owner.link_events(events)
+                if (took_ns := self._clock.monotonic_ns() - now_ns) >= LONG_READ_NS:
+                    self._turns.add(took_ns)
             self._flush()
         except RemoteProtocolError as error:
             self._traffic.protocol_errors += 1
@@ -627,6 +642,7 @@ class Pump(Receiver):
         return bool(left_bytes) and self._acknowledged_bytes > before
 
     def _on_deadline(self, now_ns: int) -> None:
+        self._receive_backlog()  # it may have the response that is awaited
         if self._transport is None:
             return
         try:

@@ -7,6 +7,8 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Iterator
+from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
@@ -230,6 +232,8 @@ class ManagementService(Service[CompiledSite]):
         """Identify the caller, and pass the request to its route."""
         from gateway.api.management.channel import to_request
 
+        if self._resources is None:  # this import takes half a second
+            await self._worker.run(partial(import_module, "gateway.api.management.resources"))
         resources = self._get_resources()
         access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
         try:

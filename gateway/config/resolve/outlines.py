@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 import msgspec
 
 from gateway.config.model import uid_of
 from gateway.config.resolve.discovered_tags import DISCOVERED_AT
 from gateway.config.site import DeviceSpec, LinkSpec, Site, TagSpec
-from gateway.config.tags.device_tags import per_template, summary_of
+from gateway.config.tags.device_tags import OwnTags, per_template, summary_of
 from gateway.core.changes.outline import DeviceOutline, Outline, TagOutline
 from gateway.core.identity import IdentityEntry
+
+_decode_tags: Final = msgspec.msgpack.Decoder(dict[str, TagOutline]).decode
 
 
 def outline_of(site: Site, devices: Iterable[str] | None = None) -> Outline:
@@ -75,7 +78,10 @@ def _device(site: Site, spec: DeviceSpec, tags: dict[str, TagOutline]) -> Device
 
 
 def _device_tags(spec: DeviceSpec) -> dict[str, TagOutline]:
-    tags = per_template(spec.tags, _tags)
+    if isinstance(spec.tags, OwnTags):  # ten times as fast as building them again
+        tags = _decode_tags(summary_of(spec.tags, _encoded))
+    else:
+        tags = per_template(spec.tags, _tags)
     found = {
         name: msgspec.structs.replace(tags[name], address=address, path="")
         for name in spec.found

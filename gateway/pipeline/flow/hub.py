@@ -109,12 +109,12 @@ class Hub:
         self._sequencer: Final = Sequencer(journal, epoch, self.counters, start_seq)
         self._deadbands: Final = EventDeadbands()
         self._frozen: Final = FrozenValues()
-        self._last_values: Final = LastValues(self._sequencer)
+        self.last_values: Final = LastValues(self._sequencer)
         self._times: Final = TimeChecks(clock, marks_time=marks_time)
         self.source_times: Final = self._times.source_times
         self._intermediates: Final = IntermediateStates(self.arm)
         self._conversions: Final = Conversions()
-        self.derived: Final = DerivedTags(self, clock, self._last_values, self.source_times, self.messages)
+        self.derived: Final = DerivedTags(self, clock, self.last_values, self.source_times, self.messages)
         self._manual: Final = ManualValues(self, clock, self._frozen, self.derived)
         reports = self._reports = StreamReports(
             self,
@@ -139,7 +139,7 @@ class Hub:
             self,
             reports=reports,
             deadbands=self._deadbands,
-            last_values=self._last_values,
+            last_values=self.last_values,
             frozen=self._frozen,
             ageing=ageing,
             counters=self.counters,
@@ -196,7 +196,7 @@ class Hub:
         self.supplied = plan.supplied
         self._connect(plan.streams, plan.image, plan.history)
         if plan.last_values is not None:
-            self._last_values.configure(plan.last_values, self.image, self._reports.feeds)
+            self.last_values.configure(plan.last_values, self.image, self._reports.feeds)
         self.source_times.configure(plan.time_policies, self.image)
         self.staleness = Staleness(plan.stale_after_ns)
         self._calculate(plan.calculated, previous.counts, previous.overrides and previous.overrides())

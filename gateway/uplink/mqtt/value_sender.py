@@ -19,6 +19,7 @@ from gateway.uplink.send_scheduler import SendScheduler
 
 GATHERED_MIN: Final = 32  # messages in flight from which acknowledgements are read in batches
 _ACKNOWLEDGEMENT_BYTES_MIN: Final = 4
+_ALARMS_AT_ONCE: Final = 1000  # in one iteration of the event loop
 
 
 class ValueSender:
@@ -175,8 +176,11 @@ class ValueSender:
         """Send alarms ahead of partly sent records and retransmissions. Return the remaining budget."""
         if self._hangups.is_one_at_a_time or (self._records.is_idle and not self._session.waiting):
             return messages, budget_bytes
-        capacity = min(messages, self._session.quota)
+        capacity = min(messages, self._session.quota, _ALARMS_AT_ONCE)
         left, left_bytes = self._send_records(capacity, budget_bytes, now_ns, self._has_alarm)
+        if capacity - left == _ALARMS_AT_ONCE:
+            self._scheduler.schedule()
+            return 0, left_bytes
         return messages - capacity + left, left_bytes
 
     def _send_records(

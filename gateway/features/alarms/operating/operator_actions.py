@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.aio.tasks.pacing import Pacer
 from gateway.core.alarms import AlarmAction, AlarmState
 from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
@@ -76,10 +77,12 @@ class OperatorActions:
                     accepted.append((alarm, alarm.state))
             if not accepted:
                 return rejections
-            now = self._now()
+            now, pacer, lines = self._now(), Pacer(), list[AlarmAuditRecord]()
             new = state_changes(request, now.wall_ns)
             proposed = [self.register.propose_state(alarm, now, **new) for alarm, _ in accepted]
-            lines = [audit_record(request, state.name, now.wall_ns, self.names) for state in proposed]
+            for state in proposed:
+                await pacer.pause()
+                lines.append(audit_record(request, state.name, now.wall_ns, self.names))
             try:
                 await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
             except StorageError as error:

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from gateway.aio.tasks.pacing import Pacer
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.matching.pattern import glob
@@ -111,8 +112,11 @@ class AlarmViews:
         if not changed:
             on_rejected(409, "; ".join(rejections))
             return
-        views = tuple(alarm_view(alarm.state) for alarm in changed if alarm is not None)
-        done(AlarmsDone(alarms=views, refused=rejections))
+        views, pacer = [], Pacer()
+        for state in [alarm.state for alarm in changed if alarm is not None]:
+            await pacer.pause()
+            views.append(alarm_view(state))
+        done(AlarmsDone(alarms=tuple(views), refused=rejections))
 
     def _resolve_names(self, request: Request, names: Iterable[str]) -> tuple[list[str], list[str]]:
         """Resolve names and patterns.

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from gateway.core.changes.address_moves import Comparison, EarlierTable, remedy
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.changes.served_table import ServedTable
-from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.served.addresses import ServedAddresses
 from gateway.pipeline.delivery.served.event_routes import EventRoutes, changed_addresses
 from gateway.pipeline.plan.changes.served_facts import TAG, NamedAddresses, ServerSessions
@@ -15,9 +14,12 @@ from gateway.pipeline.plan.subscriptions import SERVER_PREFIX
 
 
 def served_consequences(
-    addresses: ServedAddresses, deliveries: Deliveries, change: Change
+    addresses: ServedAddresses, waiting: Collection[str], change: Change
 ) -> Iterator[Consequence]:
-    """Yield the addresses that change their meaning, and the waiting events that this affects."""
+    """Yield the addresses that change their meaning, and the waiting events that this affects.
+
+    `waiting` names the consumers that have a backlog. Safe in a thread.
+    """
     yield from _named(change)
     yield from _sessions(change)
     table = change.new(ServedTable) or ServedTable()
@@ -25,8 +27,8 @@ def served_consequences(
     if comparison is None:
         return
     yield from _numbered(comparison)
-    waiting = {item.consumer for item, _, records in deliveries.backlogs() if records}
-    for before in addresses.stored.earlier(addresses.stored.references[-1:]):
+    stored = addresses.stored
+    for before in stored.earlier(stored.references[-1:]) if waiting else ():
         for old, new in change.succession.links.items():
             if SERVER_PREFIX + old in waiting and not change.is_start:
                 reasons = EventRoutes(before, old, EarlierTable(table), new).reasons.values()

@@ -119,6 +119,13 @@ class LastValues:
         self._plan: LastValuePlan | None = None
         self._layouts: dict[Layout, LayoutLastValues] = {}
 
+    def compute_keys(self, plan: LastValuePlan) -> None:
+        """Fill the caches of the keys that `configure(plan)` will compare. Safe in a thread."""
+        for each in (self._plan, plan) if self._plan is not None and self._plan.columns else ():
+            for layout, columns in each.columns.items():
+                for column in columns:
+                    each.key(layout, column)
+
     def configure(
         self, plan: LastValuePlan, image: Image, feeds: Mapping[Layout, Iterable[ReportStream]]
     ) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
+from functools import cache
 
 from gateway.config.models import EventServerLink
 from gateway.config.resolve.field_points import FieldPoints
@@ -29,6 +30,7 @@ def plan_last_values(site: Site, virtual: VirtualPlan, image: Image) -> LastValu
     points = FieldPoints(site)
     origins = InputOrigins(points)
 
+    @cache
     def key(layout: Layout, column: int) -> Hashable:
         point = layout.points[column]
         return points.identity(point.name), point.type, origins.of(sources.get(point.name, point.name))
