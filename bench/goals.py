@@ -265,7 +265,7 @@ GOALS: Final = (
     *(Goal(f"gateway {name}, time vs --version", "command line", f"{name} ratio", 2.0)
       for name in ("--help", "read", "status")),
     Goal("reload with one tag changed, CPU vs a start", "reload", "reload x", 0.15),
-    Goal("longest pause of the scans, 10,000 tags with alarms and a server", "pauses", "pause ms", 100.0, "ms"),
+    Goal("longest pause of the scans, 10,000 served tags with alarms", "pauses", "pause ms", 100.0, "ms"),
     Goal("slowest HTTP response during a reload with one tag changed",
          "reload", "reload slowest ms", 200.0, "ms"),
     Goal("1 % of keys changed in an outage, bytes vs a restarted etcd mirror",
