@@ -113,13 +113,7 @@ a redundant pair:
     proof: [tests/features/redundancy/test_pair_backlog.py::test_a_retained_value_is_restored_after_a_delayed_message_of_the_former_active_gateway]
   a new standby fills the gap of an active gateway whose disk is full: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]}
   a standby's total is right after its disk was full: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_full_disk_amid_other_faults_loses_and_repeats_nothing]}
-  an increase is counted once after both gateways were down:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If both gateways were down and the role moves again soon after their return, a partial `delta` of an exclusive link can repeat the increase that the previous span has reported."
-    remedy: "Use the counter's own value for a period with partial results."
-    proof: [tests/simulation/gateway/test_pair_stories.py::test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated]
+  an increase is counted once after both gateways were down: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated]}
   a pair keeps unsent command responses across a reconnection to a broker: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   command responses that a moving cloud session leaves behind are listed as a loss: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_response_that_a_moving_session_leaves_behind_is_listed]}
   a disabled device on an exclusive link of a pair: {status: done, proof: [tests/features/redundancy/test_pair_links.py]}

@@ -207,7 +207,8 @@ class PairedWindows(TimeWindows):
             if own[column].is_reading and not is_same_input:
                 continue  # only one gateway has an edit so far
             is_counted = told is not None and told.value is not None and tag.saved.start_ns <= told.start_ns
-            if is_counted and provenance is not Provenance.SNAPSHOT and own[column].is_reading:
+            has_level = own[column].is_reading or own[column].saved.state is not None
+            if is_counted and provenance is not Provenance.SNAPSHOT and has_level:
                 continue  # a local result already has the rise since then
             if plan.late_ns and own[column].is_whole:
                 continue  # its own samples let it place late values

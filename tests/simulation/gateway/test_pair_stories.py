@@ -66,7 +66,6 @@ def test_a_full_disk_amid_other_faults_loses_and_repeats_nothing(seed, options, 
     assert run(Story(seed, {"pair": options | {"figures": True}}, tuple(steps.split("; "))))[1] == []
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the partner continues from its older reading")
 def test_the_increase_that_a_forced_gateway_has_reported_is_not_repeated():
     steps = (
         "wait 0.5; pair switch active; wait 8; pair kill 3 13; pair kill 2 13; pair kill 1 0.5; wait 16.7; "
