@@ -197,7 +197,11 @@ class Core:
         self.hub.offline_reason = self._driver_offline_reason
         self.discarded_values: Final = DiscardedValues(self.hub, site_clock)
         self._quiet_values: Final = QuietValues(
-            store.journal, clock, repeat=self.hub.repeat_in_history, is_blocked=self.hub.is_blocked
+            store.journal,
+            clock,
+            repeat=self.hub.repeat_in_history,
+            repeat_scans=self.hub.repeat_scans,
+            is_blocked=self.hub.is_blocked,
         )
         self.disabled_values: Final = DisabledValues(self.hub, site_clock)
         self.pulses: Final = StoredPulses(

@@ -35,3 +35,24 @@ def test_a_young_history_has_no_repeated_values(tmp_path):
         assert len(await plant.rows("tag=meter/a")) == 1
 
     play(tmp_path, story)
+
+
+@pytest.mark.parametrize("step_s", [600, -100])
+def test_an_unchanged_value_follows_a_step_of_the_clock(tmp_path, step_s):
+    async def story(plant):
+        await plant.use(meter=device(a=A))
+        await asyncio.sleep(300)
+        plant.clock.step(step_s * 10**9)
+        await asyncio.sleep(300)
+
+        async def qualities(from_s, to_s):
+            rows = await plant.rows(f"tag=meter/a&from=-{from_s}s&to=-{to_s}s&every=10s")
+            return {row["quality"] for row in rows}
+
+        assert await qualities(180, 20) == {"good"}
+        if step_s > 0:
+            assert await qualities(880, 320) == set()
+        else:
+            assert await qualities(280, 220) == {"uncertain/partial"}
+
+    play(tmp_path, story)

@@ -180,6 +180,7 @@ class Hub:
         self.unfinished_rows = reports.unfinished_rows
         self.resend_points = reports.resend_points
         self.repeat_in_history = reports.repeat_in_history
+        self.repeat_scans = reports.repeat_scans
         self.throttle = reports.throttle
         self.take_throttled_count = reports.take_throttled_count
         self.disconnect_held = reports.disconnect_held

@@ -30,18 +30,17 @@ from gateway.core.aggregates.time_functions import (
     join_states,
 )
 from gateway.core.changes.past_points import is_redefined
-from gateway.core.clock import NS_PER_S
 from gateway.core.history import Bucket, Moment
 from gateway.core.point import Point
 from gateway.core.samples import Sample
 from gateway.pipeline.journal.restarts import NO_DOWNTIMES, Downtimes, Restarts
+from gateway.pipeline.journal.segment_index import STEP_NS
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_summary import Elided, Run, Summary, is_outage, is_usable, to_number
 
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "held_until_ns", "is_late"]
 
 LONG_AGO_NS: Final = -(1 << 63)
-STEP_NS: Final = NS_PER_S  # a larger gap between wall clock and monotonic time means that the clock was set
 
 
 class SpanOrder:

@@ -58,13 +58,14 @@ queries:
     why: "those releases located a correction only by its wall-clock time"
   restarts, old events and quiet devices give the same spans in any range: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py, tests/pipeline/journal/columnar/test_events_after_restart.py::test_no_range_changes_a_span_before_or_after_compaction]}
   a span that mixes two periods after the clock was set back is partial: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
-  old events give the same spans in any range although the clock was set back:
+  time that the clock has shown twice is marked in any query: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
+  an old event replaces no value after a step back within a run:
     status: todo
     kind: defect
     risk: wrong
-    when: "In time that the clock has shown twice, a short query can return only one of the two periods, as good. Rarely, it holds an old event there in place of the tag's value."
-    remedy: "Query a range that covers all of the repeated time. Spans that mix both periods are then partial."
-    why: "runs that overlap in time are read only where they have timestamps in the range"
+    when: "If the clock was set back while the gateway ran, and the gateway restarted before the clock had caught up, a short query can hold an old event in the repeated time, as good."
+    remedy: "Query a range that covers all of the repeated time."
+    why: "the search for earlier values stops at runs that seem to have ended before the range"
   aggregates of a tag that has not changed for longer than keep: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py]}
   consumption is right or marked, from values and from hourly aggregates: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py]}
   functions other than delta on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}
@@ -101,11 +102,12 @@ queries:
     status: todo
     kind: defect
     why: "the last values hold for as long as a live value stays good; see docs/reference/history-queries.md"
-  aggregates are exact around a step of the clock:
+  a polled value follows a step of the clock: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py::test_an_unchanged_value_follows_a_step_of_the_clock]}
+  so does a value that is only reported:
     status: todo
     kind: defect
     risk: wrong
-    when: "Around a step of the clock, the aggregate `good` [can be wrong](history-queries.md#limits)."
+    when: "If a tag is not polled and has no device time, its last value before a step of the clock holds for its true duration from its own timestamp. Skipped time can then be good, and the time before its next value a gap."
     remedy: "Keep the clock synchronised, so that it does not step."
 
 served addresses:

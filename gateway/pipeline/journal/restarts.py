@@ -3,15 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import pairwise
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
-from gateway.core.samples import Gap, Sample
+from gateway.core.samples import Sample
+from gateway.pipeline.journal.segment_index import NO_TIME, Run
 
-Downtimes: TypeAlias = Mapping[int, Gap]
-"""The gap before each run, by epoch."""
+
+class Downtime(NamedTuple):
+    """The time before a run."""
+
+    from_ns: int  # the end of the previous run
+    started_ns: int  # earlier than that if the clock was set back
+    unordered_ns: int  # up to this time, the runs so far are not in the order of their times
+
+    @property
+    def to_ns(self) -> int:
+        """Its end."""
+        return max(self.from_ns, self.started_ns)
+
+    def displaces(self, sample: Sample) -> bool:
+        """Return whether an event of the run is so old that any other run may have had a later value."""
+        is_current = sample.is_device_time and not sample.is_stored
+        return is_current and sample.time_ns < min(self.started_ns, self.unordered_ns)
+
+
+Downtimes: TypeAlias = Mapping[int, Downtime]
+"""By the epoch of the run that follows."""
 
 NO_DOWNTIMES: Final[Downtimes] = MappingProxyType({})
+
+
+def downtimes_of(runs: Mapping[int, Run]) -> Downtimes:
+    """Return the time before each run but the first."""
+    downtimes, highest_ns, unordered_ns = dict[int, Downtime](), NO_TIME[1], NO_TIME[1]
+    for old, new in pairwise(runs.values()):
+        highest_ns = max(highest_ns, old.last_ns)
+        unordered_ns = highest_ns if new.first_ns < highest_ns else unordered_ns
+        downtimes[new.epoch] = Downtime(old.last_ns, new.first_ns, unordered_ns)
+    return downtimes
 
 
 class Restarts:
@@ -39,15 +70,15 @@ class Restarts:
     def holds_from_ns(self, sample: Sample) -> int:
         """Return when a sample takes effect. An event that an earlier run covers is delayed."""
         covered_ns = self._covered_ns.get(sample.key[0], sample.time_ns)
+        gap = self._downtimes.get(sample.key[0])
         if not (sample.is_device_time and sample.time_ns < covered_ns <= sample.received_ns):
-            return sample.time_ns
+            return gap.started_ns if gap is not None and gap.displaces(sample) else sample.time_ns
         if sample.is_stored:  # the device reports every change, so it also fills the downtime
             return covered_ns
-        gap = self._downtimes.get(sample.key[0])
         return sample.received_ns if gap is None else min(gap.to_ns, sample.received_ns)
 
 
 def predates_restart(sample: Sample, downtimes: Downtimes) -> bool:
-    """Return whether an event is dated before the end of the previous run, unless the clock was set back."""
+    """Return whether an event is dated before the end of the previous run, and may hold from a later time."""
     gap = downtimes.get(sample.key[0]) if sample.is_device_time else None
-    return gap is not None and sample.time_ns < gap.from_ns <= sample.received_ns
+    return gap is not None and (sample.time_ns < gap.from_ns <= sample.received_ns or gap.displaces(sample))

@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, Times
+from gateway.core.clock import NS_PER_S
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN, Quality
 from gateway.disk import record
 from gateway.disk.filesystem import File
@@ -20,6 +21,7 @@ from gateway.disk.record import Position, SegmentRecord
 from gateway.disk.segment import Scanner, Segment
 
 CHUNK_BYTES: Final = 1 << 18  # 64 chunks in a segment of the default size
+STEP_NS: Final = NS_PER_S  # a larger gap between wall clock and monotonic time means that the clock was set
 _ENTRY_READ_BYTES: Final = 4096  # enough for most definitions in one read
 _DEFINITION_SEARCH_BYTES: Final = 1 << 18  # how far to search for a definition in a compressed segment
 
@@ -50,7 +52,7 @@ class Chunk(msgspec.Struct, array_like=True, frozen=True, gc=False):
     offset: int
     after: Position
     low_ns: int  # lowest value timestamp: device time if available, otherwise gateway time
-    high_ns: int
+    high_ns: int  # or the time from which the clock was set back
     # if set, the bounds are `ANY_TIME` until `SegmentIndex.with_corrected_times` narrows them
     doubt: UndatedTimes | None = None
 
@@ -251,7 +253,10 @@ class SegmentIndexBuilder:
 
         Pass `undated` if `span` is `ANY_TIME`.
         """
-        if epoch == self._epoch:
+        if (
+            epoch == self._epoch
+            and wall_ns - monotonic_ns >= self._last_ns - self._last_monotonic_ns - STEP_NS
+        ):
             self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
         else:
             self.record_activity(epoch, wall_ns, monotonic_ns)
@@ -289,6 +294,8 @@ class SegmentIndexBuilder:
         """
         chunk, epoch = self._open, batches[0].epoch
         if chunk is None or epoch != self._epoch or offset - chunk[0] >= CHUNK_BYTES:
+            return False
+        if self._set_back_ns(batches[-1].received_ns, batches[-1].monotonic_ns):
             return False
         undated = chunk[4]
         if undated is None:
@@ -352,7 +359,17 @@ class SegmentIndexBuilder:
         if epoch != self._epoch:
             self._runs = self._all_runs()
             self._epoch, self._first_ns = epoch, wall_ns
+        elif (
+            (chunk := self._open) and chunk[4] is None and (by_ns := self._set_back_ns(wall_ns, monotonic_ns))
+        ):
+            # Its values have held until then, so a query for the repeated time must read it.
+            self._open = (*chunk[:3], max(chunk[3], wall_ns + by_ns), None)
         self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
+
+    def _set_back_ns(self, wall_ns: int, monotonic_ns: int) -> int:
+        """Return by how much the clock was set back since the last activity, or 0."""
+        by_ns = self._last_ns - self._last_monotonic_ns - (wall_ns - monotonic_ns)
+        return by_ns if by_ns > STEP_NS and monotonic_ns and self._last_monotonic_ns else 0
 
     def _all_runs(self) -> tuple[Run, ...]:
         if not self._epoch:

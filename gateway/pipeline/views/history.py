@@ -320,7 +320,7 @@ def _rows(rows: Sequence[Sample | Gap | Bucket], functions: Sequence[FunctionCal
                 good=1.0 if is_complete else round(row.good, 6),
                 more=function_results(functions, row) if functions else msgspec.UNSET,
                 quality=span_quality(functions, row)
-                if functions or row.has_nan or not is_complete
+                if functions or row.has_nan or row.is_out_of_order or not is_complete
                 else _GOOD_TEXT,
                 reason=row.consumption.doubt.value
                 if row.consumption and row.consumption.doubt

@@ -4,7 +4,9 @@ real journal.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Generator, Sequence
+from itertools import combinations
 
 from gateway.core.batch import Batch
 from gateway.core.history import Bucket, HistoryPage, HistoryQuery, Pages, RunningEpoch
@@ -160,9 +162,11 @@ class HistoryModel:
     def values(self, from_ns: int, to_ns: int) -> list[Sample]:
         return [sample for sample in self.samples if from_ns <= sample.time_ns < to_ns]
 
-    def aggregate(self, name: str, start_ns: int, end_ns: int) -> tuple[int, int, float, float]:
+    def aggregate(
+        self, name: str, start_ns: int, end_ns: int, *, only_while_running: bool = False
+    ) -> tuple[int, int, float, float]:
         """Compute (good values, other values, good nanoseconds, area) of one span naively, interval by
-        interval.
+        interval. With `only_while_running`, no old event holds before the start of its run.
         """
         lasts = {epoch: last for epoch, _, last in self.runs}
         lasts[self.runs[-1][0]] = self.clock.wall_ns()
@@ -189,8 +193,11 @@ class HistoryModel:
                     end = true
             begin, epoch = sample.time_ns, sample.key[0]
             covered = max([until for run, until in known_until.items() if run < epoch], default=begin)
-            if sample.is_device_time and begin < covered <= sample.received_ns:
-                begin = next(started for run, started, _ in self.runs if run == epoch)
+            is_covered = begin < covered <= sample.received_ns
+            if sample.is_device_time and (
+                is_covered or only_while_running or begin < self._repeated_until_ns(epoch)
+            ):
+                begin = max(begin, next(started for run, started, _ in self.runs if run == epoch))
             if not is_outage(sample.quality):
                 known_until[epoch] = end
             held_ns = max(0, min(end, end_ns) - max(begin, start_ns))
@@ -198,6 +205,12 @@ class HistoryModel:
                 good_ns += held_ns
                 area += float(sample.value) * held_ns  # type: ignore[arg-type]  # numbers only
         return good, len(inside) - good, good_ns, area
+
+    def _repeated_until_ns(self, epoch: int) -> float:
+        """Return the highest time from which the clock was set back between two runs, up to this one."""
+        runs = [run for run in self.runs if run[0] <= epoch]
+        ends = [old[2] for old, new in combinations(runs, 2) if new[1] < old[2]]
+        return max(ends, default=-math.inf)
 
 
 def _is_late(earlier: list[Sample], sample: Sample) -> bool:

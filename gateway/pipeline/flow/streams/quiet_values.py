@@ -1,12 +1,16 @@
-"""Records current values again, so that the history still has them after their first record has expired."""
+"""Records current values again, so that the history still has them after their first record has expired.
+
+After a step of the clock, such a record shows which time an unchanged value has skipped or repeated.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.point import Layout
 from gateway.core.quality import Quality, is_bad
 from gateway.core.snapshot import Snapshot, reading_of
 from gateway.pipeline.flow.times.unsynchronised import restore_device_marks
@@ -17,6 +21,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.journal.retention import Retention
 
 CHECK_NS: Final = 15 * NS_PER_S
+STEP_NS: Final = NS_PER_S  # as in the history's aggregates
 REPEATS: Final = 16  # within the time that the history covers; one of its files covers about as much
 
 
@@ -24,18 +29,32 @@ class QuietValues:
     """Decides when the current values are due for another record."""
 
     def __init__(
-        self, journal: Journal, clock: Clock, *, repeat: Callable[[int], None], is_blocked: Callable[[], bool]
+        self,
+        journal: Journal,
+        clock: Clock,
+        *,
+        repeat: Callable[[int], None],
+        repeat_scans: Callable[[Collection[Layout] | None, int], list[Layout]],
+        is_blocked: Callable[[], bool],
     ) -> None:
-        """`repeat` records the values. It receives the monotonic time of its previous call."""
+        """`repeat` and `repeat_scans` are `repeat_in_history` and `repeat_scans` of `StreamReports`."""
         self._repeat: Final = repeat
+        self._repeat_scans: Final = repeat_scans
         self._is_blocked: Final = is_blocked
         self._journal: Final = journal
         self._clock: Final = clock
-        self._checked_ns = self._repeated_ns = clock.monotonic_ns()
+        self._checked_ns = self._repeated_ns = self._stepped_ns = clock.monotonic_ns()
+        self._offset_ns = clock.wall_ns() - clock.monotonic_ns()
+        self._unread: list[Layout] | None = []  # since the last step; None stands for all
 
     def each_second(self) -> None:
         """Record the current values if they are due."""
         now_ns, retention = self._clock.monotonic_ns(), self._journal.retention
+        before_ns, self._offset_ns = self._offset_ns, self._clock.wall_ns() - now_ns
+        if abs(self._offset_ns - before_ns) > STEP_NS:
+            self._stepped_ns, self._unread = now_ns, None
+        if self._unread != [] and not self._is_blocked():
+            self._unread = self._repeat_scans(self._unread, self._stepped_ns)
         if retention is None or now_ns - self._checked_ns < CHECK_NS or self._is_blocked():
             return
         self._checked_ns = now_ns

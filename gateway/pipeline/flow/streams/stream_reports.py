@@ -161,7 +161,25 @@ class StreamReports:
 
     def repeat_in_history(self, previous_ns: int) -> None:
         """Record the current values in the history alone. `previous_ns` is the time of the previous call."""
-        for layout, feeds in self.feeds.items() if self._history else ():
+        self._repeat(self.feeds, previous_ns)
+
+    def repeat_scans(self, layouts: Collection[Layout] | None, since_ns: int) -> list[Layout]:
+        """Like `repeat_in_history`, for the polled layouts that were read since a monotonic time.
+
+        Return the other polled ones. None stands for all layouts.
+        """
+        image, read, unread = self._hub.image, list[Layout](), list[Layout]()
+        for layout in self.feeds if layouts is None else layouts:
+            if layout in self.feeds and image.has(layout) and self._is_polled(layout):
+                times = image.snapshot(layout).monotonic_ns
+                newest_ns = times if isinstance(times, int) else max(times)
+                (read if newest_ns >= since_ns else unread).append(layout)
+        self._repeat(read, since_ns)
+        return unread
+
+    def _repeat(self, layouts: Iterable[Layout], previous_ns: int) -> None:
+        for layout in layouts if self._history else ():
+            feeds = self.feeds[layout]
             if layout.is_of_spans or layout.is_inner or layout in self._hub.supplied:
                 continue
             before_ns, done = None if self._is_polled(layout) else previous_ns, set[int]()

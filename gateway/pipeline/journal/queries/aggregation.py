@@ -25,7 +25,6 @@ from gateway.pipeline.journal.distinct import DuplicateFilter
 from gateway.pipeline.journal.parts import (
     IndexedSegments,
     SegmentPart,
-    downtime_gaps,
     first_epoch,
     parts_before,
     parts_spanning,
@@ -36,7 +35,7 @@ from gateway.pipeline.journal.queries.lane_scan import LaneScan
 from gateway.pipeline.journal.queries.query_cache import LastValues, QueryCache
 from gateway.pipeline.journal.queries.series_tracks import SeriesTracks
 from gateway.pipeline.journal.queries.value_ends import read_ns, removal_ns, value_end_ns
-from gateway.pipeline.journal.restarts import predates_restart
+from gateway.pipeline.journal.restarts import downtimes_of, predates_restart
 from gateway.pipeline.journal.segment_index import Run
 from gateway.pipeline.journal.span_summary import is_outage
 
@@ -78,7 +77,7 @@ class LaneAggregation:
         self._segments = segments
         self._spans = spans
         self._runs = runs
-        self._downtimes = {gap.key[0]: gap for gap in downtime_gaps(runs)}
+        self._downtimes = downtimes_of(runs)
         self._cache = cache
         self._names = names
         self._functions = functions

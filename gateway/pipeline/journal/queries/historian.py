@@ -55,6 +55,7 @@ from gateway.pipeline.journal.queries.expired_values import (
 from gateway.pipeline.journal.queries.lane_scan import HistoryLane, LaneScan, SegmentGoneError
 from gateway.pipeline.journal.queries.query_cache import PageKey, QueryCaches
 from gateway.pipeline.journal.queries.recorded_names import recorded_names
+from gateway.pipeline.journal.queries.repeated_time import repeated_times, with_marks
 from gateway.pipeline.journal.queries.series_tracks import AggregatePass, SeriesTracks
 from gateway.pipeline.journal.queries.value_ends import value_end_ns
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
@@ -277,7 +278,8 @@ class Historian:
         after = "" if stop == spans.count else str(end_ns)
         if stop in computed.spans:
             cache.cache_pass(msgspec.structs.replace(key, after=after), now.wall_ns, computed)
-        return HistoryPage(rows=computed.rows(range(first, stop), end_ns), after=after)
+        rows = with_marks(computed.rows(range(first, stop), end_ns), computed.repeated)
+        return HistoryPage(rows=rows, after=after)
 
     def _compute_pass(
         self,
@@ -323,7 +325,8 @@ class Historian:
                 track.hold_until(value_end_ns(track.held, runs))
         if query.own_ns:
             return AggregatePass(tracks.current_with_data(), indexes, page_spans, None)
-        return AggregatePass(tracks.by_tag(), indexes, page_spans, spans)
+        repeated = repeated_times(runs.values(), self._lanes[0].boots if self._lanes else None)
+        return AggregatePass(tracks.by_tag(), indexes, page_spans, spans, repeated)
 
     @staticmethod
     def _check(names: set[str]) -> None:

@@ -45,6 +45,7 @@ class AggregatePass(NamedTuple):
     spans: range  # indexes among all spans of the query
     page_spans: int
     grid: Spans | None  # the spans of the tracks; None if each has its own first and last span
+    repeated: Sequence[tuple[int, int]] = ()  # see `repeated_times`
 
     def rows(self, page: range, end_ns: int) -> list[Bucket]:
         """Return the rows of the spans in `page`, which end at `end_ns`, ordered by time and name."""

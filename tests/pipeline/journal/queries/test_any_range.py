@@ -33,6 +33,9 @@ def record(chance: random.Random, *more: str) -> HistoryModel:
             past.restart(chance.choice([0, 2, 9]) * SECOND_NS)
         elif move == "slow boot":
             past.restart(chance.choice([-5, -20]) * SECOND_NS)
+        elif move == "step back":
+            past.bench.journal.maintain()
+            past.clock.now_wall_ns -= chance.choice([5, 20]) * SECOND_NS
         else:
             past.bench.journal.seal(N)
         past.wait(chance.choice([0 if move == "restart" else 1, 1, 6]) * SECOND_NS)
@@ -65,17 +68,25 @@ def test_every_range_matches_the_model(seed: int, monkeypatch: pytest.MonkeyPatc
         }, (from_ns, to_ns)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize(
+    ("move", "seed"),
+    [
+        *(("slow boot", seed) for seed in (*range(30), 260, 350)),
+        *(("step back", seed) for seed in (10_150, 10_218)),
+    ],
+)
 def test_a_good_span_has_one_period_although_the_clock_was_set_back(
-    seed: int, monkeypatch: pytest.MonkeyPatch
+    move: str, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chance = random.Random(seed)
     monkeypatch.setattr(segment_index, "CHUNK_BYTES", chance.choice([1, 1, 300, 1000]))
-    past = record(chance, "slow boot")
+    past = record(chance, move)
     for from_ns in range(past.runs[0][1] - 5 * SPAN_NS, past.runs[0][1] + 10 * SPAN_NS, SPAN_NS):
         to_ns = from_ns + chance.choice([1, 1, 20]) * SPAN_NS
         for row in past.query(from_ns=from_ns, to_ns=to_ns, every_ns=SPAN_NS):
             if span_quality((), row) == "good":
-                _, _, good_ns, area = past.aggregate(row.point.name, row.start_ns, row.end_ns)
-                assert row.good_ns == SPAN_NS <= good_ns
-                assert good_ns > SPAN_NS or row.mean == pytest.approx(area / good_ns)
+                span = row.point.name, row.start_ns, row.end_ns
+                _, _, good_ns, area = past.aggregate(*span)
+                if good_ns > SPAN_NS:  # a run that has shown this time overrules another one's old event
+                    _, _, good_ns, area = past.aggregate(*span, only_while_running=True)
+                assert (row.good_ns, good_ns, row.mean) == (SPAN_NS, SPAN_NS, pytest.approx(area / SPAN_NS))
