@@ -56,3 +56,22 @@ def test_an_unchanged_value_follows_a_step_of_the_clock(tmp_path, step_s):
             assert await qualities(280, 220) == {"uncertain/partial"}
 
     play(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_synchronised", [True, False])
+def test_a_boot_without_a_clock_repeats_no_time(tmp_path, is_synchronised):
+    async def story(plant):
+        await plant.use(meter=device(a=A))
+        await asyncio.sleep(100)
+        await plant.stop()
+        await asyncio.sleep(60)  # a simulated boot takes no time, but counts as uptime
+        plant.boot(has_clock=False)
+        await plant.use(meter=device(a=A))
+        plant.clock.synchronise() if is_synchronised else plant.clock.step(-plant.clock.error_ns)
+        for _ in range(2):  # during that run, and after it
+            await asyncio.sleep(5)
+            rows = await plant.rows("tag=meter/a&from=-170s&to=-110s&every=10s")
+            assert {row["quality"] for row in rows} == {"good"}
+            await plant.use(meter=device(a=A))
+
+    play(tmp_path, story)

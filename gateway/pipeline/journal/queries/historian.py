@@ -325,7 +325,8 @@ class Historian:
                 track.hold_until(value_end_ns(track.held, runs))
         if query.own_ns:
             return AggregatePass(tracks.current_with_data(), indexes, page_spans, None)
-        repeated = repeated_times(runs.values(), self._lanes[0].boots if self._lanes else None)
+        boots = self._lanes[0].boots if self._lanes else None
+        repeated = repeated_times(merged_runs(segments_by_lane.values()).values(), now, boots)
         return AggregatePass(tracks.by_tag(), indexes, page_spans, spans, repeated)
 
     @staticmethod
