@@ -6,6 +6,7 @@ Each object repeats the attributes of its series, study and patient, and the cop
 2. An object without a patient ID or issuer has that of its study, if the study has only one.
 3. If a study names several patients, these rules apply to the objects of each patient separately.
 4. Studies without a patient ID belong to different patients.
+5. So do studies with one ID and no issuer whose names or dates of birth differ: sites count independently.
 """
 
 from __future__ import annotations
@@ -37,11 +38,12 @@ from drivers.dicom.matching import (
     listed_values,
 )
 from drivers.dicom.missing_objects import MissingObjects
+from drivers.dicom.wire.names import comparable_name
 
 MIXED_STUDY: Final = "the objects of a study have different patient IDs"  # fits into an ErrorComment
 SEVERAL_ISSUERS: Final = "the patient ID has several issuers: name one, or a study"
 PARTLY_ISSUED: Final = "the patient ID occurs with and without an issuer: name a study"
-SEVERAL_BIRTH_DATES: Final = "the patient ID has several dates of birth: name a study"
+SEVERAL_PEOPLE: Final = "the patient ID has several names or dates of birth: name a study"
 OTHER_PATIENT: Final = "the stored objects have another patient ID or issuer"
 INCOMPLETE: Final = "some accepted objects have been deleted or are unreadable"
 PATIENT_COUNTS: Final = tuple(f"NumberOfPatientRelated{unit}" for unit in ("Studies", "Series", "Instances"))
@@ -77,6 +79,13 @@ class Selection(NamedTuple):
     refusal: str  # why nothing may be sent, or empty
 
 
+class _Person(NamedTuple):
+    """An entity of the patient level."""
+
+    patient: _Patient
+    studies: frozenset[str]  # empty if the ID and issuer are enough
+
+
 class _Variant(NamedTuple):
     """Those objects of a study that agree in the attributes of `_SHARED`."""
 
@@ -99,22 +108,29 @@ class IndexQueries:
 
     def find(self, level: str, keys: Mapping[str, str]) -> Iterator[Entry]:
         """Yield one entry for each matching entity at a query level, by the arrival of its study."""
-        conditions = conditions_of(keys)
+        conditions, details_of = conditions_of(keys), cache(self._contradicting_details)
         seen: set[Hashable] = set()
         for study in self._candidate_studies(conditions):
             if level != "PATIENT":
                 seen.clear()
             for entry in self._matches_in(study, level, conditions):
-                entity = patient_key(entry) if level == "PATIENT" else entry[UNIQUE_KEYS[level]]
+                entity = (
+                    _person_of(*patient_key(entry), details_of)
+                    if level == "PATIENT"
+                    else entry[UNIQUE_KEYS[level]]
+                )
                 if entity not in seen:
                     seen.add(entity)
                     yield entry
 
-    def patient_counts(self, patient_id: str, issuer: str, study: str = "") -> Entry:
+    def patient_counts(self, patient_id: str, issuer: str, study: str) -> Entry:
         """Return the attributes of `PATIENT_COUNTS` for a `patient_key`."""
+        person = _person_of(patient_id, issuer, study, self._contradicting_details)
         scope = _studies_of(patient_id) if patient_id else _in_study(study)
         objects = [
-            location for location, patient in self._owned_objects(scope) if patient == (patient_id, issuer)
+            location
+            for location, patient in self._owned_objects(scope)
+            if patient == person.patient and (not person.studies or location.study in person.studies)
         ]
         studies, series = {item.study for item in objects}, {(item.study, item.series) for item in objects}
         counts = len(studies), len(series), len(objects)
@@ -159,16 +175,22 @@ class IndexQueries:
         if not issuer and len(issuers) > 1:
             return Selection((), (), 0, PARTLY_ISSUED if _only_value(issuers) else SEVERAL_ISSUERS)
         issuer = issuer or _only_value(issuers)
-        if not issuer and self._has_several_birth_dates(patient_id):  # two sites may use the same ID
-            return Selection((), (), 0, SEVERAL_BIRTH_DATES)
+        if not issuer and self._contradicting_details(patient_id):
+            return Selection((), (), 0, SEVERAL_PEOPLE)
         objects = [location for location, patient in found if patient == (patient_id, issuer)]
         studies, stored = {item.study for item in objects}, (item.instance for item, _ in found)
         missing = self._missing.count_of_patient(patient_id, issuer, studies=studies, stored=stored)
         return Selection(objects, (), missing, "")
 
-    def _has_several_birth_dates(self, patient_id: str) -> bool:
-        where = Condition(f"{PATIENT_ID} = ? AND PatientBirthDate <> ''", (patient_id,))
-        return len(self._rows("DISTINCT REPLACE(PatientBirthDate, '.', '')", where).fetchall()) > 1
+    def _contradicting_details(self, patient_id: str) -> Mapping[str, set[str]]:
+        """Return the names and dates of birth of each study of an ID without an issuer, unless all agree."""
+        where = Condition(f"{PATIENT_ID} = ? AND {ISSUER} = ''", (patient_id,))
+        rows = self._rows(f"DISTINCT {STUDY_UID}, PatientName, REPLACE(PatientBirthDate, '.', '')", where)
+        people = [(study, (comparable_name(name), born)) for study, name, born in rows]
+        details = defaultdict[str, set[str]](set)
+        for study, person in people if _are_several([person for _, person in people]) else ():
+            details[study].update(filter(None, person))
+        return dict(details)
 
     def _rows(self, columns: Condition | str, where: Condition, rest: str = "") -> sqlite3.Cursor:
         sql, parameters = (columns, ()) if isinstance(columns, str) else columns
@@ -251,8 +273,18 @@ class IndexQueries:
 
 
 def patient_key(entry: Entry) -> tuple[str, str, str]:
-    """Return what identifies the patient of an entry: the ID and issuer and, without an ID, the study."""
-    return entry[PATIENT_ID], entry[ISSUER], "" if entry[PATIENT_ID] else entry[STUDY_UID]
+    """Return what decides the patient of an entry: the ID and issuer and, unless it has both, the study."""
+    return entry[PATIENT_ID], entry[ISSUER], "" if entry[PATIENT_ID] and entry[ISSUER] else entry[STUDY_UID]
+
+
+def _person_of(
+    patient_id: str, issuer: str, study: str, details_of: Callable[[str], Mapping[str, set[str]]]
+) -> _Person:
+    if not patient_id:
+        return _Person(("", issuer), frozenset({study}))
+    details = {} if issuer else details_of(patient_id)
+    studies = frozenset(uid for uid in details if details[uid] == details.get(study))
+    return _Person((patient_id, issuer), studies)
 
 
 def _meant(wanted: _Patient, named: set[_Patient]) -> set[_Patient]:
@@ -263,7 +295,7 @@ def _meant(wanted: _Patient, named: set[_Patient]) -> set[_Patient]:
     return named
 
 
-def _are_several(patients: Collection[_Patient]) -> bool:
+def _are_several(patients: Collection[tuple[str, str]]) -> bool:
     return any(len(set(values) - {""}) > 1 for values in zip(*patients, strict=True))
 
 

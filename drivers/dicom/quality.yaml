@@ -13,12 +13,7 @@ as a server:
   C-FIND, C-MOVE and C-GET by patient, study, series and image, with a separate caller list: {status: done, proof: *peers}
   a study whose objects disagree is found and retrieved whole: {status: done, how: "compared with a model and with Orthanc", proof: [tests/drivers/dicom/test_dicom_index_queries.py, tests/drivers/dicom/test_dicom_services.py]}
   a partly deleted study is not retrieved with Success: {status: done, proof: [tests/drivers/dicom/test_dicom_index_queries.py, tests/drivers/dicom/test_dicom_requests.py]}
-  two people with one patient ID and no issuer:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A patient-level query lists two people with the same patient ID and no issuer as one patient. Unless their dates of birth differ, a retrieval by that ID sends the objects of both."
-    remedy: "Query and retrieve by study, or have the modalities send `IssuerOfPatientID`."
+  two people with one patient ID and no issuer: {status: done, how: "their names or dates of birth tell them apart", proof: [tests/drivers/dicom/test_dicom_index_queries.py]}
   deletions that the query index has not seen: {status: todo, kind: defect, why: "a retrieval does not count objects that were deleted by 0.6.0 or earlier, before `query` was set, or before a damaged index was rebuilt"}
   a failed retrieval has the status of its cause, and is logged and audited: {status: done, proof: [tests/drivers/dicom/test_dicom_requests.py]}
   worklist from HL7 v2 orders, in the character set that the modality requests: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}

@@ -19,6 +19,13 @@ def is_name_match(pattern: str, name: str) -> bool:
     return not is_ascii and _is_folded_match(_fold_fully(pattern), _fold_fully(name))
 
 
+def comparable_name(name: str) -> str:
+    """Return the letters and digits of the family and given name, without case and accents."""
+    group = next((group for group in name.split("=") if group.strip("^ ")), "")
+    letters = unicodedata.normalize("NFKD", _fold_fully("".join(group.split("^")[:2])))
+    return "".join(filter(str.isalnum, letters))
+
+
 def _is_folded_match(pattern: str, name: str) -> bool:
     patterns, groups = pattern.replace("[", "[[]").rstrip("=").split("="), name.split("=")
     if len(patterns) == 1:

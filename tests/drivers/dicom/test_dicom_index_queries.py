@@ -13,8 +13,8 @@ from drivers.dicom.index_queries import (
     MIXED_STUDY,
     OTHER_PATIENT,
     PARTLY_ISSUED,
-    SEVERAL_BIRTH_DATES,
     SEVERAL_ISSUERS,
+    SEVERAL_PEOPLE,
     patient_key,
 )
 from gateway.core.contracts.document_transport import ArchivedDocument
@@ -67,7 +67,7 @@ def test_a_match_as_a_request_retrieves_what_it_counts_or_withholds_other_patien
         whole = own if level == "PATIENT" else whole
         assert {location.instance for location in selection.objects} == whole & own
         assert {location.instance for location in selection.withheld} == whole - own
-        counts = {**entry, **index.patient_counts(*patient), "NumberOfImageRelatedInstances": "1"}
+        counts = {**entry, **index.patient_counts(*patient_key(entry)), "NumberOfImageRelatedInstances": "1"}
         assert counts[f"NumberOf{level.title()}RelatedInstances"] == str(len(whole))
 
 
@@ -160,22 +160,33 @@ def test_a_retrieval_never_mixes_patients_or_hides_a_contradiction(
 
 
 @pytest.mark.parametrize(
-    ("issuers", "born", "refusal"),
+    ("issuers", "name", "born", "refusal"),
     [
-        (("", ""), "19990909", SEVERAL_BIRTH_DATES),
-        (("", ""), "1970.01.01", ""),
-        (("", ""), "", ""),
-        (("H1", "H1"), "19990909", ""),
-        (("H1", ""), "19700101", PARTLY_ISSUED),
+        (("", ""), "Dupré^Ann", "19990909", SEVERAL_PEOPLE),
+        (("", ""), "Dupré^Eve", "19700101", SEVERAL_PEOPLE),
+        (("", ""), "Roe^Ann", "", SEVERAL_PEOPLE),
+        (("", ""), "DUPRE^ANN^B^DR", "1970.01.01", ""),
+        (("", ""), "Dupre, Ann", "", ""),
+        (("", ""), "^^", "", ""),
+        (("H1", "H1"), "Roe^Ann", "19990909", ""),
+        (("H1", ""), "Dupré^Ann", "19700101", PARTLY_ISSUED),
     ],
 )
-def test_a_patient_id_that_may_mean_two_people_retrieves_only_by_study(index_of, issuers, born, refusal):
+def test_a_patient_id_that_may_mean_two_people_lists_both_and_retrieves_only_by_study(
+    index_of, issuers, name, born, refusal
+):
+    first, second = (issuers[0], "Dupré^Ann", "19700101"), (issuers[1], name, born)
     index = index_of(
-        identified(number, "Z", issuers[number]) | {"PatientBirthDate": date}
-        for number, date in enumerate(["19700101", born])
+        identified(number, "Z", issuer) | {"PatientName": name, "PatientBirthDate": born}
+        for number, (issuer, name, born) in enumerate([first, second, first])
     )
+    listed = [
+        (entry["PatientName"], index.patient_counts(*patient_key(entry))["NumberOfPatientRelatedStudies"])
+        for entry in index.find("PATIENT", {"PatientID": "Z"})
+    ]
+    assert listed == ([("Dupré^Ann", "2"), (name, "1")] if refusal else [("Dupré^Ann", "3")])
     selection = index.select("PATIENT", {"PatientID": "Z"})
-    assert (selection.refusal, len(selection.objects)) == (refusal, 0 if refusal else 2)
+    assert (selection.refusal, len(selection.objects)) == (refusal, 0 if refusal else 3)
     assert len(selection.refusal) <= 64  # the length of an ErrorComment
     assert len(index.select("STUDY", {"PatientID": "Z", "StudyInstanceUID": "1"}).objects) == 1
 
