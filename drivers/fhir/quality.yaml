@@ -152,12 +152,14 @@ client: # destinations and `gateway probe fhir`
   nulls in PID-2, PID-4 and PV1-50: {status: done, how: "the number gets a note, because it does not show which field or sender it is from", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   searches that lag behind writes; servers that skip changes to meta or keep security labels: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
   a result whose earlier version is not indexed yet, after a restart or a lost response: {status: done, how: "after a restart, messages wait until searches find the last write", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a slow index after a takeover: {status: done, how: "the first results are checked again when the index has them, and a version that they have missed gets a note", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
-  a slow index after a second takeover or failure, and conditions that lag:
+  "a slow index after any takeover, also with a lost response or a stop": {status: done, how: "the first results after a start or a pause are checked again when the index has them, and a version that they have missed gets a note", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
+  conditional creates that lag: {status: done, how: "a message whose results a lost response has duplicated is dead-lettered", proof: [tests/drivers/fhir/updates/test_fhir_real_servers.py]}
+  a slow index while two gateways deliver:
     status: exempt
     risk: wrong
-    when: "A draft or original that the server has not indexed yet can stay, without a note, beside a version with another time. This needs a takeover by a gateway that has already delivered since its start, or a lost response or another stop during the first results after a takeover or power failure. If the server's conditional creates lag too, a lost response duplicates results. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
+    when: "If two gateways deliver versions of one result at the same time, a draft that the server has not indexed yet can stay, without a note, beside a version with another time. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
     remedy: "Use a server that indexes identifiers at once."
+    why: "gateways do not share their queues, and no search shows what the index lacks"
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
   second numbers that an earlier release stored:
     status: exempt

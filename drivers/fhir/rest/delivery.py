@@ -78,6 +78,7 @@ class Item(NamedTuple):
     data: bytes  # the serialised resource as received
     mark: uuid.UUID  # ID derived from the document, the same for every attempt
     may_be_there: bool  # a response was lost, so the server may already have it
+    needs_check: bool = False  # its searches may lack writes: see `IndexLag`
 
 
 class _Outcome(NamedTuple):
@@ -158,7 +159,7 @@ class ResourceDelivery:
         if type_ == "Bundle" and item.resource.get("type") in ("transaction", "batch"):
             if has_update_instructions(item.resource):
                 rejection = await self._send_updates(item) or await self._mark_missed_versions(item)
-                self._index.forget(item.mark)
+                await self._index.forget(item.mark)
                 return rejection
             return await self._send_bundle(item)
         if self._replaces:
@@ -259,7 +260,8 @@ class ResourceDelivery:
 
     async def _send_updates(self, item: Item) -> str | None:
         """Send a transaction with update instructions, and those that move the rest of a merged record."""
-        await self._index.require_earlier_writes(RemoteState(self._client, self._clock))
+        is_in_doubt = await self._index.begin(item.mark, RemoteState(self._client, self._clock))
+        item = item._replace(needs_check=is_in_doubt or item.may_be_there)
         for number in range(MERGE_TRANSACTIONS_MAX):
             rejection, continuation = await self._send_permitted(item)
             if rejection and number:
@@ -273,9 +275,14 @@ class ResourceDelivery:
         return None
 
     async def _mark_missed_versions(self, item: Item) -> str | None:
-        """Check the first results after a start again. The message stays queued until that is done."""
-        server = RemoteState(self._client, self._clock, self._recent, rereads=True)
-        entries = await self._index.late_notes(item.mark, server, RemoteState(self._client, self._clock))
+        """Check results again that were written in doubt. The message stays queued until that is done."""
+        view = partial(RemoteState, self._client, self._clock)
+        try:
+            entries = await self._index.late_notes(
+                item.mark, item.resource["entry"], view(self._recent), view
+            )
+        except UpdateRejectedError as error:
+            return f"the message is stored, but the gateway {error}"
         if not entries:
             return None
         bundle, statuses = {"resourceType": "Bundle", "type": "transaction", "entry": entries}, list[int]()
@@ -308,7 +315,6 @@ class ResourceDelivery:
         now_s = self._clock.monotonic_ns() / 1e9
         omitted = self._charts.skipped_types(now_s).union(skipped)
         for _ in range(CONFLICT_ATTEMPTS_MAX):
-            is_in_doubt = self._index.is_in_doubt  # another connection may end that during the searches
             try:
                 completed, server = await self._complete(
                     item.resource, omitted, is_retry=previous is not None
@@ -317,7 +323,7 @@ class ResourceDelivery:
                 return _Outcome(str(error), [])
             bundle, created, labels, denied, optional, continuation = completed
             self._index.require_originals(completed)
-            self._index.watch(item.mark, server, was_in_doubt=is_in_doubt)
+            await self._index.watch(item.mark, completed, server, needs_check=item.needs_check)
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 if LOCATION in optional:  # it may have a ward twice

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import uuid
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any
 from unittest.mock import Mock
 
@@ -29,6 +29,14 @@ class SlowIndex(Server):
     def __init__(self) -> None:
         super().__init__()
         self.index = Server()
+        self.loses_response = False  # that to the next write, as a proxy does
+
+    async def handle(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
+        response = await super().handle(request, host, bound)
+        if self.loses_response and b'"transaction"' in request.body:
+            self.loses_response = False
+            return Response(status=504)
+        return response
 
     def _handle_read(self, path: str, query: str) -> Response:
         return self.index._handle_read(path, query) if query else super()._handle_read(path, query)
@@ -54,6 +62,11 @@ class KeepsMeta(Server):
             labels = resource.get("meta", {}).get("security") or stored.get("meta", {}).get("security")
             meta = {**resource.get("meta", {}), **({"security": labels} if labels else {})}
             super()._write(path, {**resource, "meta": meta})
+
+
+@pytest.fixture(autouse=True)
+def _no_polling(monkeypatch) -> None:
+    monkeypatch.setattr(index_lag, "_POLLS_S", (0,))
 
 
 def test_own_writes_are_found_before_they_are_indexed() -> None:
@@ -108,7 +121,7 @@ def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkey
                 return await client.send(outgoing(transaction, 1))
 
         async with listening(server) as port:
-            with pytest.raises(LinkError, match="do not yet find the first results"):
+            with pytest.raises(LinkError, match="do not yet find the results"):
                 await run(oru(8, first, "old"))
             with pytest.raises(LinkError, match="do not yet find what was written"):
                 await run(oru(7, second, "new"))
@@ -124,37 +137,89 @@ def test_after_a_restart_a_result_waits_for_an_index_of_any_lag(tmp_path, monkey
     asyncio.run(restarts())
 
 
-@pytest.mark.parametrize("is_indexed", [False, True])
+@pytest.mark.parametrize("event", ["takeover", "second takeover", "lost response", "stop"])
 @pytest.mark.parametrize(
-    ("first", "second", "code", "marked"),
+    ("first", "second", "code", "marked", "is_indexed"),
     [
-        ("P", "F", "K", ["old"]),
-        ("P", "F", "NA", ["old"]),
-        ("F", "C", "K", ["old"]),
-        ("F", "P", "K", ["new"]),
-        ("F", "F", "K", []),
+        ("P", "F", "K", ["old"], False),
+        ("P", "F", "NA", ["old"], False),
+        ("F", "C", "K", ["old"], False),
+        ("F", "P", "K", ["new"], False),
+        ("F", "F", "K", [], False),
+        ("P", "F", "K", [], True),
+        ("F", "P", "K", [], True),
     ],
 )
 def test_after_a_takeover_a_version_that_the_index_lacked_is_marked(
-    tmp_path, first, second, code, marked, is_indexed
+    tmp_path, monkeypatch, event, first, second, code, marked, is_indexed
 ) -> None:
+    monkeypatch.setattr(index_lag, "ASSUMED_LAG_S", 0)
     server, later = SlowIndex(), oru(7, second, "new", code=code)
 
     async def takeover() -> None:
-        async with listening(server) as port:
-            async with destination(port, timeout="60s") as client:
-                assert await client.send(outgoing(oru(8, first, "old"), 1)) is None
-            server.index.kept.update(server.kept if is_indexed else {})
-            async with destination(port, timeout="60s") as client:
-                client.set_state_dir(tmp_path)
-                with suppress(LinkError):
-                    await client.send(outgoing(later, 2))
+        async with listening(server) as port, AsyncExitStack() as stack:
+            partner, client, restarted = [
+                await stack.enter_async_context(destination(port, timeout="60s")) for _ in range(3)
+            ]
+            client.set_state_dir(tmp_path)
+            if event == "second takeover":
                 server.index.kept = server.kept
-                assert await client.send(outgoing(later, 2)) is None
+                for number in "BC":
+                    assert await client.send(outgoing(oru(8, "F", "other", f"{number}^^^CLINIC"), 3)) is None
+                server.index.kept = dict(server.kept)
+                monkeypatch.setattr(index_lag, "PAUSE_S", 0)
+            assert await partner.send(outgoing(oru(8, first, "old"), 1)) is None
+            server.index.kept.update(server.kept if is_indexed else {})
+            server.loses_response = event == "lost response"
+            with suppress(LinkError):
+                await client.send(outgoing(later, 2))
+            if event == "stop":
+                (client := restarted).set_state_dir(tmp_path)
+            with suppress(LinkError):
+                await client.send(outgoing(later, 2, again=True))
+            server.index.kept = server.kept
+            assert await client.send(outgoing(later, 2, again=True)) is None
 
     asyncio.run(takeover())
     noted = [result["valueString"] for result in server.resources_of_type("Observation") if "note" in result]
-    assert noted == ([] if is_indexed else marked)
+    assert noted == marked
+
+
+def test_a_short_lag_after_a_pause_is_no_error(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(index_lag, "_POLLS_S", (0, 0))
+    server, search = SlowIndex(), SlowIndex._handle_read
+
+    def catch_up(path: str, query: str) -> Response:
+        response = search(server, path, query)
+        server.index.kept.update(server.kept)
+        return response
+
+    monkeypatch.setattr(server, "_handle_read", catch_up)
+    assert server.send(oru(8, "F", "1"), state=tmp_path) == [None]
+
+
+@pytest.mark.parametrize("do_conditions_lag", [False, True])
+def test_results_that_a_lost_response_has_duplicated_are_reported(do_conditions_lag) -> None:
+    server, result = SlowIndex(), oru(8, "F", "1")
+
+    async def resend() -> str | None:
+        async with listening(server) as port, destination(port, timeout="60s") as client:
+            assert await client.send(outgoing(adt("A01"), 1)) is None
+            server.index.kept.update(server.kept)
+            server.loses_response = True
+            with pytest.raises(LinkError):
+                await client.send(outgoing(result, 2))
+            written = server.kept
+            if do_conditions_lag:
+                server.kept = dict(server.index.kept)
+            with pytest.raises(LinkError, match="do not yet find"):
+                await client.send(outgoing(result, 2, again=True))
+            server.index.kept = server.kept = written | server.kept
+            return await client.send(outgoing(result, 2, again=True))
+
+    rejection = asyncio.run(resend())
+    assert len(server.resources_of_type("Observation")) == 1 + do_conditions_lag
+    assert "several" in str(rejection) if do_conditions_lag else rejection is None
 
 
 def test_an_unusable_file_for_the_last_write_is_logged_and_stops_no_message(tmp_path, caplog) -> None:
