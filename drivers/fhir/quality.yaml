@@ -24,12 +24,7 @@ fhirpath: # used for invariants
   untrusted expressions and patterns are evaluated in bounded time: {status: done, proof: *fhirpath}
   HL7's FHIRPath suite for R4, with a reason for each case that differs: {status: done, proof: [tests/drivers/fhir/fhirpath/test_fhirpath_suite.py]}
   limits on time and memory; today(), now() and conformsTo() in invariants: {status: done, proof: [tests/drivers/fhir/fhirpath/test_fhirpath_limits.py]}
-  today() with an unsynchronised clock:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "FHIRPath's `today()` uses the gateway's clock even if it is not synchronised, unless it shows a year before 2025. A rule that compares dates can then give the wrong result."
-    remedy: "Keep the gateway's clock synchronised."
+  today() with an unsynchronised clock: {status: done, how: "the rule is reported as not checked", proof: [tests/drivers/fhir/fhirpath/test_fhirpath_limits.py]}
   subsumes, elementDefinition, slice: {status: exempt, why: "no R4 invariant uses them. A user's invariant that uses them is reported as not checked"}
 
 packages: # profiles, value sets and code systems
@@ -298,12 +293,7 @@ server: # sources
   acknowledged writes are stored and forwarded once, with kill -9 of the gateway: {status: done, proof: [tests/system/documents/test_fhir_server.py]}
   "fhir-kit-client and fhirpy as clients: each resource is stored once, even if responses are lost": {status: done, proof: [tests/drivers/fhir/server/test_fhir_clients.py]}
   repeated requests, a full disk and lost responses create no duplicate resource: {status: done, proof: [tests/drivers/fhir/server/test_fhir_writes.py]}
-  repeating a write that crash recovery completed:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If crash recovery completed a write to the gateway's FHIR server, repeating that request does not resend the resource to a destination that has rejected it. It stays a dead letter."
-    remedy: "Use `gateway documents retry` or `gateway documents replay`."
+  repeating a write that crash recovery completed: {status: done, proof: [tests/drivers/fhir/server/test_fhir_writes.py]}
   the CapabilityStatement lists exactly what is supported: {status: done, proof: [tests/drivers/fhir/server/test_fhir_capabilities.py]}
   an OperationOutcome for every error: {status: done, proof: *server}
   "R4 searches: token, string, date, quantity and reference, with modifiers and one level of chaining": {status: done, proof: [tests/drivers/fhir/server/test_fhir_store.py]}

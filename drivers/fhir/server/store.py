@@ -47,6 +47,14 @@ _INSERT: Final = (
 _UPDATE: Final = """
 UPDATE resources SET version = ?, updated_ns = ?, size = ?, content = ? WHERE type = ? AND id = ?
 """
+# A write that is finished late is served with that time. Its document's time is kept until the next version.
+_INDEX_SENT: Final = (
+    "INSERT INTO indexed SELECT number, ':sent', '', ?, 0, 0 FROM resources WHERE type = ? AND id = ?"
+)
+_SENT: Final = """
+SELECT value FROM resources JOIN indexed INDEXED BY indexed_number USING (number)
+WHERE type = ? AND id = ? AND name = ':sent'
+"""
 
 # These stay true without being sent again. A patient who is served without them seems to have no allergies.
 _LASTING: Final = ", ".join(
@@ -135,6 +143,12 @@ class ResourceStore:
                 (type_, id_),
             ).fetchone()
         return None if row is None else StoredResource(*row)
+
+    def document_time(self, stored: StoredResource) -> str:
+        """Return `lastUpdated` as the document has it that wrote a resource."""
+        with storage_errors(self._path):
+            row = self._database.execute(_SENT, (stored.type, stored.id)).fetchone()
+        return str(row[0]) if row else instant(stored.updated_ns)
 
     def search(self, query: Query) -> Page:
         """Return one page of results.
@@ -297,6 +311,9 @@ class ResourceStore:
         """Finish a pending write by storing its resource, or discard the write if `resource` is None."""
         with self._change():
             stored = None if resource is None else self._put(resource, now_ns)
+            sent = (resource or {}).get("meta", {}).get("lastUpdated")
+            if stored and stored.updated_ns == now_ns and sent not in {None, instant(now_ns)}:
+                self._database.execute(_INDEX_SENT, (sent, stored.type, stored.id))
             self._prune(1, now_ns)
             self._database.execute("DELETE FROM writes WHERE number = ?", (number,))
         return stored

@@ -88,7 +88,7 @@ class ResourceWrites:
     async def write(self, resource: Resource, *, by: str) -> StoredResource:
         """Write a resource that has an id. May also raise `ValueError`, like `DocumentIntake.accept`."""
         now_ns = self._clock.wall_ns()
-        resource = _with_last_updated(resource, now_ns)
+        resource = _with_last_updated(resource, instant(now_ns))
         data = write_json(resource)
         with isolated(StorageError):
             number = await self._thread.run(partial(self._store.record_pending, data, by, trial=resource))
@@ -111,7 +111,7 @@ class ResourceWrites:
         May also raise `ValueError`, like `DocumentIntake.accept`.
         """
         if isinstance(self._intake, ResendingIntake):
-            for data in await self._thread.run(partial(_earlier_documents, resource, stored)):
+            for data in await self._thread.run(partial(_earlier_documents, resource, stored, self._store)):
                 await self._intake.resend(data, sender=by)
 
     async def _catch_up(self) -> None:
@@ -170,12 +170,12 @@ class ResourceWrites:
         self._unconfirmed.pop(key, None)
 
 
-def _with_last_updated(resource: Resource, now_ns: int) -> Resource:
+def _with_last_updated(resource: Resource, time: str) -> Resource:
     meta = resource.get("meta")
-    return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), "lastUpdated": instant(now_ns)}}
+    return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), "lastUpdated": time}}
 
 
-def _earlier_documents(resource: Resource, current: StoredResource) -> set[bytes]:
+def _earlier_documents(resource: Resource, current: StoredResource, store: ResourceStore) -> set[bytes]:
     """Return the possible bytes of the document that wrote the stored resource; none if `resource` has other
     content.
 
@@ -185,10 +185,8 @@ def _earlier_documents(resource: Resource, current: StoredResource) -> set[bytes
     if comparable_content(stored) != comparable_content(resource):
         return set()
     stored["meta"].pop("versionId", None)
-    return {
-        write_json(stored),
-        write_json(_with_last_updated({**resource, "id": current.id}, current.updated_ns)),
-    }
+    time = store.document_time(current)
+    return {write_json(_with_last_updated(item, time)) for item in (stored, {**resource, "id": current.id})}
 
 
 def _creation_key(resource: Resource, by: str) -> _CreationKey:

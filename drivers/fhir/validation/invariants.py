@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
@@ -16,11 +15,12 @@ from drivers.fhir.validation.common_rules import COMMON_RULES, SHORTCUTS
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.locations import ElementPath
 from drivers.fhir.validation.objects import Check, has_sibling, sibling_of
+from gateway.aio.environment import current_environment
+from gateway.core.clock import NS_PER_S
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
 
-_EARLIEST_YEAR: Final = 2025  # a device without a battery-backed clock starts long before this
 _ERRATA: Final[Mapping[str, str]] = {
     "operator = 'exists' implies (answer is Boolean)": (  # que-7
         "operator = 'exists' implies (answer is boolean)"
@@ -109,9 +109,10 @@ def _reason(text: str) -> str:
 
 
 def current_time() -> Temporal | None:
-    """Return the local time, or None if the clock has obviously not been set."""
-    now = datetime.fromtimestamp(time.time(), UTC).astimezone()
-    return Temporal.read(now.isoformat(timespec="milliseconds")) if now.year >= _EARLIEST_YEAR else None
+    """Return the local time, or None if the clock is not synchronised."""
+    clock = current_environment().clock
+    now = datetime.fromtimestamp(clock.wall_ns() / NS_PER_S, UTC).astimezone()
+    return Temporal.read(now.isoformat(timespec="milliseconds")) if clock.is_synchronised() else None
 
 
 def get_context(compiler: Compiler, examination: Examination) -> Context:

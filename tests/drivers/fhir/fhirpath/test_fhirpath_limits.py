@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import time
 from decimal import Decimal
 from types import SimpleNamespace
 
@@ -95,12 +94,14 @@ def test_huge_quantity_in_a_resource_is_not_converted():
 
 @pytest.mark.parametrize(("born", "expected"), [("1974-12-25", "met"), ("2999-01-01", "violated")])
 @pytest.mark.parametrize("function", ["today()", "now()"])
+@pytest.mark.usefixtures("synchronised_clock")
 def test_rules_can_use_the_clock(function, born, expected):
     assert outcome(f"birthDate <= {function}", {"resourceType": "Patient", "birthDate": born}) == expected
 
 
-def test_unset_clock_decides_nothing(monkeypatch):
-    monkeypatch.setattr(time, "time", lambda: 86_400.0)
+def test_an_unsynchronised_clock_decides_nothing(monkeypatch, synchronised_clock):
+    synchronised_clock.advance(5 * 365 * 86_400)  # a plausible year
+    monkeypatch.setattr(synchronised_clock, "is_synchronised", lambda: False)
     patient = {"resourceType": "Patient", "birthDate": "1974-12-25"}
     assert "current time is not available" in outcome("birthDate <= today()", patient)
 

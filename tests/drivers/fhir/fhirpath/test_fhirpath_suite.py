@@ -95,6 +95,7 @@ def passes(case):
 
 @pytest.mark.integration
 @pytest.mark.outside_data(FOLDER)
+@pytest.mark.usefixtures("synchronised_clock")
 def test_official_suite():
     cases = list(ElementTree.parse(FOLDER / "tests-fhir-r4.xml").iter("test"))
     assert len(cases) == 935

@@ -18,6 +18,7 @@ from gateway.aio.tasks.detached_worker import DetachedWorker
 from gateway.aio.tls import verifying_context
 from gateway.core.errors import StorageError, StorageFull
 from tests.drivers.fhir.server.fhir_callers import FhirServerRig, Intake, serving, token, until
+from tests.support.manual_clock import ManualClock
 
 RESULT = {"resourceType": "Observation", "status": "final", "code": {"text": "K1"}}
 NUMBERED = {**RESULT, "identifier": [{"system": "urn:lab", "value": "R1"}],
@@ -83,6 +84,27 @@ def test_failed_write_is_completed_by_the_next_request(fault: StorageError, tmp_
         assert {document["id"] for document in intake.documents} == {stored.id}
 
     assert len(written(tmp_path, work)) == 1
+
+
+def test_repeating_a_write_that_recovery_completed_resends_its_document(tmp_path: Path) -> None:
+    class Resending(Intake):
+        async def resend(self, data: bytes, *, sender: str) -> None:
+            resent.append(json.loads(data))
+
+    async def work(_writes: ResourceWrites, store: FullStore, _intake: Intake) -> None:
+        thread, intake, clock = DetachedWorker("test"), Resending(), ManualClock()
+        store.full = 1
+        with pytest.raises(StorageFull):
+            await create(ResourceWrites(store, thread=thread, intake=intake, clock=clock), NUMBERED)
+        clock.advance(60)
+        await create(ResourceWrites(store, thread=thread, intake=intake, clock=clock), NUMBERED)
+        thread.close()
+        assert intake.documents[0] in resent
+        times.append(intake.documents[0]["meta"]["lastUpdated"])
+
+    resent, times = list[Any](), list[str]()
+    (served,) = written(tmp_path, work)
+    assert served["meta"]["lastUpdated"] > times[0]  # so a client that polls for changes finds it
 
 
 def test_older_version_never_overwrites_a_newer_one(tmp_path: Path) -> None:

@@ -121,6 +121,7 @@ def test_resolve_starts_at_the_resource_with_the_reference(type_name, start, ref
         ("gender.extension(gender.extension.url).exists()", "valid"),
     ],
 )
+@pytest.mark.usefixtures("synchronised_clock")
 def test_the_value_of_a_primitive(expression, expected):
     patient = {**PATIENT, "birthDate": "1980-01-01", "_gender": ABSENT}
     assert verdict(patient, with_invariant("Patient", expression)) == expected

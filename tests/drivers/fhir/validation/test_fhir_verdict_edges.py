@@ -56,6 +56,7 @@ def errors_in(data):
         ("issued.exists() implies issued <= now()", "valid"),
     ],
 )
+@pytest.mark.usefixtures("synchronised_clock")
 def test_invariants(expression, expected):
     resource = {**OBSERVATION, "valueQuantity": {"value": 5}, "subject": {"reference": "Patient/1"}}
     assert verdict(resource, with_invariant("Observation", expression)) == expected
@@ -89,6 +90,7 @@ def test_an_expression_names_an_answer_with_its_type(start, is_enabled):
     ("expression", "expected"),
     [("hasValue()", "error"), ("extension.exists()", "valid"), ("$this <= today()", "not checked")],
 )
+@pytest.mark.usefixtures("synchronised_clock")
 def test_invariants_apply_to_a_primitive_without_a_value(expression, expected):
     rule = with_invariant("Patient.birthDate", expression)
     assert verdict({**PATIENT, "_birthDate": ABSENT}, rule) == expected
