@@ -20,7 +20,7 @@ class Write(NamedTuple):
 
     version: str  # empty if the server did not report it
     subject: str  # `Patient/id`, or empty
-    keys: tuple[int, ...]  # hashes of its identifiers and its subject
+    keys: tuple[int, ...]  # hashes of its identifiers, its subject and its time
 
 
 class RecentWrites:
@@ -65,7 +65,7 @@ class RecentWrites:
         return self._writes.get(path)
 
     def find_paths(self, type_: str, tokens: Iterable[str], subjects: Sequence[str]) -> list[str]:
-        """Return the paths of resources with any of these `system|value`, and any of `subjects` if given."""
+        """Return the paths of resources with any of these tokens or times, and any of `subjects` if given."""
         paths = dict.fromkeys(path for token in tokens for path in self._paths.get(hash((type_, token)), ()))
         return [path for path in paths if not subjects or self._writes[path].subject in subjects]
 
@@ -111,7 +111,8 @@ def _patient_of(resource: Mapping[str, Any]) -> str:
 
 
 def _keys(path: str, resource: Mapping[str, Any], subject: str) -> tuple[int, ...]:
-    return tuple({hash((path.partition("/")[0], key)) for key in (*search_tokens(resource), subject) if key})
+    keys = (*search_tokens(resource), subject, str(resource.get("effectiveDateTime", "")))
+    return tuple({hash((path.partition("/")[0], key)) for key in keys if key})
 
 
 def _locations(response: bytes) -> list[str]:

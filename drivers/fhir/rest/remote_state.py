@@ -64,9 +64,11 @@ class RemoteState:
         parameters = parse_qs(query)
         tokens = _ALTERNATIVE.findall(parameters.get("identifier", [""])[0])
         subjects = _ALTERNATIVE.findall(parameters.get("subject", parameters.get("patient", [""]))[0])
-        recent = self._recent
+        recent, keys = self._recent, tokens
+        if "date" in parameters:  # its identifier names only a system
+            keys, tokens = parameters["date"], []
         missing = dict.fromkeys(
-            recent.find_paths(type_, tokens, subjects) if tokens else recent.paths_about(type_, subjects)
+            recent.find_paths(type_, keys, subjects) if keys else recent.paths_about(type_, subjects)
         )
         results = []
         for hit in hits:

@@ -88,12 +88,10 @@ class ResultLookup:
 
     async def readings_at(self, times: Iterable[str], records: Iterable[str]) -> list[Resource]:
         """Return the readings that these patient records have at these times. The caller verifies them."""
-        dates = [value_query("", time)[1:] for time in sorted(set(times))]
         query = f"identifier={READING}|&subject={','.join(sorted(records))}"
         found: list[Resource] = []
-        for start in range(0, len(dates), TOKENS_PER_SEARCH):
-            some = ",".join(dates[start : start + TOKENS_PER_SEARCH])
-            found += await self._server.search("Observation", f"{query}&date={some}")
+        for time in sorted(set(times)):  # HAPI FHIR rejects a list of dates
+            found += await self._server.search("Observation", f"{query}&{value_query('date', time)}")
         return found
 
     async def own_records(self, subject: str) -> list[str]:

@@ -216,8 +216,12 @@ class MemoryServer(Server):
             path
             for path, resource in self.resources.items()
             if resource["resourceType"] == type_
-            and all(_index(resource, name) & set(values.split(",")) for name, values in parameters)
+            and all(_index(resource, name) & _alternatives(name, values) for name, values in parameters)
         ]
+
+
+def _alternatives(name: str, values: str) -> set[str]:
+    return {values} if name == "date" else set(values.split(","))  # HAPI FHIR takes no list of dates
 
 
 def _index(resource: Resource, name: str) -> set[str]:

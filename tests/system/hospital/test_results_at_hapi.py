@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from pathlib import Path
 
 import pytest
 
+from drivers.fhir.rest import index_lag
 from script.releases import PREVIOUS_RELEASE
 from tests.drivers.fhir.hapi_peer.engine import missing, validate_files
+from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
+from tests.drivers.fhir.updates.feed_messages import feed as transaction
+from tests.drivers.fhir.updates.timed_results import pulses
 from tests.drivers.fhir.validation.map_rig import errors_in
 from tests.drivers.fhir.verdict_cases import US_CORE
 from tests.support.outside_data import require_data
@@ -71,3 +76,34 @@ def test_a_week_of_results_equals_the_model(tmp_path: Path) -> None:
         file.write_bytes(data)
     assert [error for data in files.values() for error in errors_in(data)] == []
     assert {error for verdict in validate_files(folder, files) for error in verdict.errors} == set()
+
+
+@pytest.mark.interop
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+@pytest.mark.never_repeated
+def test_the_search_by_date_finds_the_readings_of_a_merged_patient(tmp_path: Path, monkeypatch) -> None:
+    if missing():
+        pytest.skip(missing())
+    monkeypatch.setattr(index_lag, "PAUSE_S", 0)  # so each message is also checked for unseen versions
+    times = ["202002020755", "20200202075610-0500", "20200202075720.1234+0000", "20200201"]
+
+    async def send(port):
+        async with destination(port, timeout="60s") as client:
+            client.set_state_dir(tmp_path)
+            for order in ("012", "021", "120"):
+                old, new = f"A{order}^^^HOSP", f"B{order}^^^HOSP"
+                merge = transaction("A40", f"MRG|{old}", patient=new, at=1)
+                messages = pulses(old, 0, times), merge, pulses(new, 2, times)
+                sent = [messages[int(number)] for number in order]
+                for number, item in enumerate(sent * 2):
+                    assert await client.send(outgoing(item, int(f"{order}{number}"))) is None
+
+    with hapi_server(tmp_path) as server:
+        asyncio.run(send(server.port))
+        results = server.read(["Observation"]).values()
+    valid = [item for item in results if item["status"] != "entered-in-error"]
+    assert (
+        len({(item["subject"]["reference"], item["effectiveDateTime"]) for item in valid}) == len(valid) == 12
+    )
+    assert not any("note" in item for item in valid)

@@ -18,7 +18,9 @@ from drivers.fhir.rest.transaction_updates import CONFLICT_S_MAX, ConflictTimer
 from drivers.fhir.server.http_session import Request, Response
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
-from tests.drivers.fhir.updates.timed_results import at, oru
+from tests.drivers.fhir.results.result_messages import Records
+from tests.drivers.fhir.updates.feed_messages import feed
+from tests.drivers.fhir.updates.timed_results import at, oru, pulses
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, listening, segment
 from tests.drivers.fhir.validation.map_rig import errors_in
 
@@ -220,6 +222,16 @@ def test_results_that_a_lost_response_has_duplicated_are_reported(do_conditions_
     rejection = asyncio.run(resend())
     assert len(server.resources_of_type("Observation")) == 1 + do_conditions_lag
     assert "several" in str(rejection) if do_conditions_lag else rejection is None
+
+
+@pytest.mark.parametrize("order", ["012", "021"])
+@pytest.mark.parametrize("server_type", [SlowIndex, Records])
+def test_readings_at_several_times_are_found_across_a_merge(order, server_type) -> None:
+    times, server = ["202002020755", "202002020756"], server_type()
+    merge = feed("A40", "MRG|A^^^HOSP", patient="B^^^HOSP", at=1)
+    messages = pulses("A^^^HOSP", 0, times), merge, pulses("B^^^HOSP", 2, times)
+    assert server.send(*(messages[int(number)] for number in order)) == [None] * 3
+    assert [result["status"] for result in server.resources_of_type("Observation")].count("preliminary") == 2
 
 
 def test_an_unusable_file_for_the_last_write_is_logged_and_stops_no_message(tmp_path, caplog) -> None:
