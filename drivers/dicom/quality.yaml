@@ -24,12 +24,7 @@ as a server:
   idle associations do not use a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
   a resent object needs a new commitment, and `retry` omits superseded versions: {status: done, proof: [tests/drivers/dicom/test_dicom_resending.py]}
-  worklist entries without a visit number follow a move:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "When a visit moves to another patient, worklist entries without a visit or account number stay with the former patient. The move is dead-lettered, and so is an A43 to another number."
-    remedy: "Cancel these orders, send them again for the right patient, and retry the move. Send A40, A44 or A45 instead of A43."
+  worklist entries without a visit number follow a move: {status: exempt, why: "a move to another patient is dead-lettered if worklist entries have no visit or account number, because they may belong to another visit (docs/hospitals/worklist.md)", proof: [tests/drivers/dicom/worklist/test_worklist_patients.py::test_move_reports_once_that_entries_without_a_visit_stay]}
   authorities in worklist entries of earlier releases: {status: todo, kind: defect, why: "worklist entries from 0.2.0 or earlier lack OIDs, and can match another patient with the same number (docs/operate/upgrading.md)"}
   worklist procedures that differ only in their study: {status: done, proof: [tests/drivers/dicom/worklist/test_worklist_model.py]}
   pending commitment requests across a restart: {status: todo, kind: defect, why: "pending storage commitment requests get no report after a restart, or after a reload that changes the source"}

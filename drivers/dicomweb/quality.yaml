@@ -16,12 +16,7 @@ as a server:
   XML and bulk data as input: {status: todo, kind: not-planned, why: "searches and metadata are not available in XML, and objects cannot be stored as metadata with bulk data"}
   transcoding of frames: {status: todo, kind: not-planned, why: "frames and bulk data are served only in the stored compression"}
   includefield: {status: todo, kind: not-planned, why: "`includefield` adds no attributes to search results"}
-  a partly corrected study is found under one patient ID:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If only some objects of a study have a corrected patient ID, a search finds the study under both IDs, with a `Warning` field. Retrieving it as a whole fails."
-    remedy: "[Correct the whole study](../hospitals/document-repair.md)."
+  a partly corrected study is found under one patient ID: {status: exempt, why: "a study whose objects have two patient IDs is found under both, with a `Warning` field, and is not retrieved as a whole (drivers/dicomweb/README.md)", proof: [tests/drivers/dicomweb/test_dicomweb_server.py::test_partly_corrected_study_is_not_served_as_one_patient]}
   byte ranges of bulk data: {status: done, how: "one range of a value; objects and frames are sent whole", proof: [tests/drivers/dicomweb/test_dicomweb_server.py::test_a_range_of_bulk_data]}
 
 as a client:

@@ -92,12 +92,7 @@ maps: # translation_maps/documents
   a susceptibility leads to its organism: {status: done, proof: [tests/drivers/fhir/results/test_fhir_organisms.py]}
   "ordinary searches: categories, vital signs, repeated readings, the principal diagnosis, PDF files, beds": {status: done, proof: [tests/drivers/fhir/results/test_fhir_measurements.py, tests/system/hospital/test_week_at_hapi.py]}
   a blood pressure as one panel with components: {status: todo, kind: not-planned, why: "each part is an Observation with its own LOINC code and released identifier"}
-  statuses that 0.5.0 wrote are corrected:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "Visits that a booking started in 0.5.0 stay in progress. Diagnoses that it took from orders stay active, and so do insurers that no later message lists."
-    remedy: "[End them on the server](../operate/upgrading.md#fhir-resources)."
+  statuses that 0.5.0 wrote are corrected: {status: todo, kind: defect, why: "only after an upgrade from 0.5.0 or earlier; see docs/operate/upgrading.md"}
   insurers of visits that overlap: {status: done, how: "an open stay keeps them, and those of an open outpatient visit end with a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py, tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   allergies of a retired number: {status: done, how: "a duplicate gets a note, and so does one that a deletion may mean", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   a weight that ADT repeats after a merge, a move or a new number: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_copies.py]}
@@ -129,11 +124,7 @@ maps: # translation_maps/documents
   a member that a report and its parent reference by different addresses is written once: {status: done, proof: [tests/pipeline/maps/test_context_is_preserved.py]}
   vital signs with one `q` or `u` for all tags: {status: done, proof: [tests/pipeline/maps/test_document_maps.py]}
   "ORC, OBR and TQ1 disagree about the requester, priority, quantity or start": {status: done, how: "all values are kept, and the source gets a warning", proof: [tests/drivers/fhir/updates/test_fhir_chart_details.py]}
-  the maps that read FHIR carry every element:
-    status: exempt
-    risk: lost
-    when: "The maps from FHIR leave out extensions, narratives, contacts, diagnoses and [some other content](../hospitals/documents.md#limits), such as an Observation outside any report."
-    remedy: "Check your resources with `gateway maps NAME FILE`, or use a route without a map."
+  the maps that read FHIR carry every element: {status: todo, kind: not-planned, why: "see docs/start/unsupported.md"}
 
 routing:
   by any element of a resource: {status: done, proof: [tests/features/documents/test_fields.py]}
@@ -152,27 +143,18 @@ client: # destinations and `gateway probe fhir`
   a slow index while two gateways deliver:
     status: exempt
     risk: wrong
-    when: "If two gateways deliver versions of one result at the same time, a draft that the server has not indexed yet can stay, without a note, beside a version with another time. A monitor's reading is stored twice if its repetition under another number of a merged patient arrives before it is indexed."
+    when: "If two gateways deliver versions of one result at the same time, a draft that the server has not indexed yet can stay, without a note, beside a version with another time."
     remedy: "Use a server that indexes identifiers at once."
     why: "gateways do not share their queues, and no search shows what the index lacks"
   "second numbers, contradicting details, and messages without a patient": {status: done, proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py, tests/system/hospital/test_people.py]}
-  second numbers that an earlier release stored:
+  second numbers that an earlier release stored: {status: exempt, why: "0.5.0 and earlier did not mark them; see docs/operate/upgrading.md"}
+  patients that 0.5.0 stored with only PID-2 or PID-4: {status: todo, kind: defect, why: "only after an upgrade from 0.5.0 or earlier; see docs/operate/upgrading.md", proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py::test_a_stranger_does_not_change_a_patient_that_an_earlier_release_knew_only_by_pid_2]}
+  the checks of a patient and a report behind a directory or broker:
     status: exempt
     risk: wrong
-    when: "0.5.0 did not mark numbers from `PID-2` and `PID-4`. Until the patient's next ADT message, another person with such a number in `PID-3` is told apart only if both name and date of birth differ, and the number has the system of the patient's first one."
-    remedy: "Have the sender repeat an A08 or A31 for its patients, and [look for joined records](../operate/upgrading.md#patients)."
-  patients that 0.5.0 stored with only PID-2 or PID-4:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If 0.5.0 stored a patient who has only `PID-2` or `PID-4`, that number counts as the record number. ADT for another person with it in `PID-3` changes that record. If 0.5.0 stored such a patient twice, messages with the number are dead-lettered."
-    remedy: "Merge the duplicates on the server, and set `use: secondary` on that identifier."
-    proof: [tests/drivers/fhir/updates/test_fhir_second_numbers.py::test_a_stranger_does_not_change_a_patient_that_an_earlier_release_knew_only_by_pid_2]
-  the check of a patient behind a directory or broker:
-    status: exempt
-    risk: wrong
-    when: "A transaction that a program takes from a directory or broker and posts to a server has no check of its patient. A second number can find another person, and a message without a patient creates a nameless one."
+    when: "A transaction that a program takes from a directory or broker and posts to a server is not compared with what the server has. A second number can find another person, and a message without a patient creates a nameless one. A report replaces one of the same patient, service and `OBR-7` whose number differs only by an authority in `ORC`."
     remedy: "Send it with a FHIR destination, of this gateway or of another one."
+    why: "the gateway cannot read that server. A condition with the authority would miss the versions without ORC, and those that earlier releases wrote"
   "a delayed first write of a result, report, specimen or order": {status: done, proof: [tests/drivers/fhir/results/test_fhir_delayed_writes.py]}
   a delayed write without a version:
     status: exempt
@@ -195,19 +177,11 @@ client: # destinations and `gateway probe fhir`
   "a second NW with the same numbers and service, but another start time": {status: done, how: "dead-lettered, unless it adds the filler number, names the same imaging procedure or follows a cancellation", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   "one order number with different authorities in ORC and OBR": {status: done, how: "rejected: HL7 v2 requires the same value in both", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
   an authority that ORC states and OBR omits: {status: done, proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}
-  such an authority separates results without a lookup:
-    status: exempt
-    risk: wrong
-    when: "Two reports of one patient and service whose numbers differ only by an authority in `ORC` count as one if 0.3.0 or earlier stored the first, or if they have the same `OBR-7` and a program posts them from a directory or broker."
-    remedy: "Copy `ORC-2` and `ORC-3` to `OBR` with an [edit](../hospitals/editing.md) before the first message."
+  such an authority separates results that 0.3.0 stored: {status: exempt, why: "0.3.0 and earlier did not store it; see docs/operate/upgrading.md"}
   "versions, series, cancellations and merges in any order of arrival, also with verification times in OBX-14": {status: done, proof: [tests/system/hospital/test_result_contract.py, tests/system/hospital/test_results_at_hapi.py]}
   duplicate orders and invented visits from earlier releases are removed: {status: todo, kind: defect, why: "only after an upgrade from 0.2.0 or earlier; see docs/operate/upgrading.md"}
   linking and unlinking patients (A24, A37): {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py]}
-  undoing a merge:
-    status: exempt
-    risk: wrong
-    when: "Undoing a merge is dead-lettered and the records stay joined, because no message says to whom the data since the merge belong."
-    remedy: "Separate the records on the server, and then retry."
+  undoing a merge: {status: exempt, why: "it is dead-lettered, because no message says to whom the data since the merge belong; see docs/start/unsupported.md"}
   "results replace only their own earlier version: reused numbers, corrections, merges, older identifiers": {status: done, proof: [tests/drivers/fhir/results/test_fhir_result_identity.py]}
   panels with several isolates, monitor readings, preliminary and retried results: {status: done, proof: [tests/drivers/fhir/results/test_fhir_result_versions.py]}
   separate findings in TX or FT that only OBX-4 distinguishes: {status: done, how: "a correction that omits some is dead-lettered, unless the site declares that its texts are whole", proof: [tests/drivers/fhir/test_fhir_no_guesses.py]}

@@ -82,12 +82,11 @@ transport:
   a rejection at a source after a restart is listed as a loss: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_rejection_after_a_restart_is_listed]}
   a message that got CA is not resent after a stop or reload: {status: done, proof: [tests/system/documents/test_mllp_commit_only.py, tests/features/documents/delivery/test_stop_with_open_confirmations.py]}
   a message that can still get a late rejection is not resent after a crash:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
     when: "After a crash, messages that had a `CA` but could still be rejected are sent again. The receiver can get those of the last `timeout` twice."
     remedy: "Have the receiver ignore repeated control IDs, or set `ack_mode: commit` if its `CA` is final."
-    why: "the queue does not persist the CA"
+    why: "a rejection that the receiver sent during the crash is gone, so only sending the message again rules out a silent loss"
   merges of a patient or an account with itself are rejected: {status: done, proof: *answers}
   receivers that are slow, unresponsive or disconnected, or that acknowledge a different message: {status: done, proof: [tests/drivers/hl7/test_hl7_destination.py]}
   a message that the receiver rejects is dead-lettered, or blocks the queue: {status: done, proof: [tests/features/documents/test_document_rejections.py]}

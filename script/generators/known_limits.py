@@ -93,7 +93,7 @@ design. An *untested* case may work correctly. Duplicates count as wrong data.
 
 Other pages list [sizes and timeouts](limits.md), [unsupported features](../start/unsupported.md),
 [the peers that were tested](protocols.md) and
-[the defects of upgrades from 0.3.0 or
+[the defects of upgrades from 0.5.0 or
 earlier](../operate/upgrading.md#known-limits-of-these-upgrades).
 """
 
