@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.embedded.from_disk import read_store
+from gateway.cluster.embedded.from_disk import continue_as_restored, read_store
 from gateway.cluster.embedded.member_record import DIRECTORY
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.membership.state_loss import SavedRuns, runs_file
@@ -40,6 +40,14 @@ def keep_access(staged: Mapping[str, Path], state: Path) -> Iterator[str]:
     if (folder := staged.get(DIRECTORY)) is None or not (folder / "member").exists():
         yield from _move_in_kept_store(state)
         return
+    yield from _keep_applications(folder, state)
+    try:
+        continue_as_restored(folder, state)
+    except _READ_ERRORS as error:
+        yield f"the store's revisions will repeat ({error}): have programs read their keys again"
+
+
+def _keep_applications(folder: Path, state: Path) -> Iterator[str]:
     try:
         store = read_store(folder, state)
         stored, restored = _records_in(store), _with_pending(store, folder)

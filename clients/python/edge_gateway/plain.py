@@ -142,6 +142,12 @@ class _RawObject(io.RawIOBase):
         return len(data)
 
 
+class _ObjectFile(io.BufferedReader):
+    def __init__(self, file: AsyncObjectFile) -> None:
+        super().__init__(_RawObject(file), CHUNK_BYTES)
+        self.entry: Final = file.entry
+
+
 class Client:
     """A synchronous client with the methods and errors of `AsyncClient`.
 
@@ -308,9 +314,8 @@ class Client:
         return _background.run(self._client.download(key, target, revision=revision))
 
     def open(self, key: str) -> BinaryIO:
-        """Open an object for reading as a seekable binary file."""
-        raw = _RawObject(_background.run(self._client.open(key)))
-        return cast("BinaryIO", io.BufferedReader(raw, CHUNK_BYTES))
+        """Open an object for reading as a seekable binary file. Its attribute `entry` describes it."""
+        return cast("BinaryIO", _ObjectFile(_background.run(self._client.open(key))))
 
     def versions(self, key: str) -> Entries:
         """Return the versions of an object, newest first."""

@@ -36,6 +36,7 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 
 _log = logging.getLogger("gateway.link")
 
+_STARTING: Final = b'{"status": 503, "title": "Service Unavailable", "detail": "still starting: try again"}'
 RECONNECT_DELAY_S: Final = 1.0
 # The gateway may open its socket this long after this program has started, or after it closed the connection.
 GATEWAY_START_S: Final = 60.0
@@ -282,7 +283,7 @@ class GatewayLink(asyncio.Protocol):
 
     async def _handle_request(self, request: WireRequest) -> None:
         if self.answer is None:
-            self._send(Reply(request.number, 503, b"{}"))
+            self._send(Reply(request.number, 503, _STARTING))
         else:
             self._send(await self.answer(request))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import shutil
 import tempfile
 import time
@@ -14,8 +15,10 @@ import msgspec
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, Record, Snapshot
 from gateway.cluster.embedded.initialise import locked
 from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
+from gateway.cluster.embedded.restored_state import LOST_REVISIONS_MAX, as_restored
 from gateway.cluster.embedded.settings import GROUP
 from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.membership.state_loss import SavedRuns, runs_file
 from gateway.cluster.programs_store import programs_store, snapshot_warning
 from gateway.cluster.server.byzantine_member import replay
 from gateway.cluster.server.log import MemberLog, RecoveredRecord
@@ -58,10 +61,10 @@ def save_from_disk(file: Path, state: Path, *, warn: Callable[[str], None] = lam
         )
     birth = msgspec.json.decode(data, type=MemberRecord)
     with locked(state):
-        store, members, summary = _read_copy(state / DIRECTORY, birth, file.absolute().parent)
+        store, last, summary = _read_copy(state / DIRECTORY, birth, file.absolute().parent)
     if not store.applied_index:
         raise GatewayError("this member has no committed entries: use the state of another member")
-    file.write_bytes(encode_snapshot(Snapshot(store.applied_index, 0, Members(members)), store.encode()))
+    file.write_bytes(encode_snapshot(Snapshot(last.index, 0, last.members), store.encode()))
     if (programs := programs_store(store)) is not None and not programs.is_copying:
         warn(snapshot_warning(programs.engine))
     return f"{file}: {summary}"
@@ -72,19 +75,42 @@ def read_store(member_dir: Path, scratch: Path) -> Store:
 
     A temporary copy is made in `scratch`. Raises `GatewayError` and `OSError`.
     """
+    return _read_copy(member_dir, _birth_in(member_dir), scratch)[0]
+
+
+def continue_as_restored(member_dir: Path, scratch: Path) -> None:
+    """Apply `as_restored` to a member from a backup, if it has never met another. Raises like `read_store`.
+
+    The number of skipped revisions is random, because the same backup may be restored again.
+    """
+    filesystem, birth = RealFileSystem(), _birth_in(member_dir)
+    if (
+        len(birth.first) > 1
+        or runs_file(filesystem, member_dir).read_json(SavedRuns, default=SavedRuns()).seen
+    ):
+        return
+    store, last, _ = _read_copy(member_dir, birth, scratch)
+    if last.index and last.members.voters == (birth.member,):
+        state = as_restored(store, LOST_REVISIONS_MAX + secrets.randbelow(LOST_REVISIONS_MAX))
+        if (folder := member_dir / "snapshots").exists():
+            shutil.rmtree(folder)
+        Snapshots(folder, filesystem).save(GROUP, encode_snapshot(last, state))
+
+
+def _birth_in(member_dir: Path) -> MemberRecord:
     data = AtomicFile(RealFileSystem(), member_dir / "member").read()
     if data is None:
         raise GatewayError(f"{member_dir}: not a cluster member")
-    return _read_copy(member_dir, msgspec.json.decode(data, type=MemberRecord), scratch)[0]
+    return msgspec.json.decode(data, type=MemberRecord)
 
 
-def _read_copy(member_dir: Path, birth: MemberRecord, scratch: Path) -> tuple[Store, tuple[int, ...], str]:
+def _read_copy(member_dir: Path, birth: MemberRecord, scratch: Path) -> tuple[Store, Snapshot, str]:
     with tempfile.TemporaryDirectory(dir=scratch, suffix=STAGED) as folder:  # opening a log may repair it
         shutil.copytree(member_dir, Path(folder) / DIRECTORY)
         return _read(Path(folder) / DIRECTORY, birth)
 
 
-def _read(member_dir: Path, birth: MemberRecord) -> tuple[Store, tuple[int, ...], str]:
+def _read(member_dir: Path, birth: MemberRecord) -> tuple[Store, Snapshot, str]:
     filesystem = RealFileSystem()
     store, members, term = Store(), birth.first, 0
     newest = Snapshots(member_dir / "snapshots", filesystem).newest(GROUP)
@@ -118,4 +144,4 @@ def _read(member_dir: Path, birth: MemberRecord) -> tuple[Store, tuple[int, ...]
         summary += (
             f". Part of this member's log is lost ({'; '.join(loss.reasons)}): use another member if possible"
         )
-    return store, members, summary
+    return store, Snapshot(store.applied_index, term, Members(members)), summary

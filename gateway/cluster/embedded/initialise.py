@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -17,8 +16,9 @@ from gateway.cluster.embedded.member_record import (
     has_member_data,
     member_record_file,
 )
+from gateway.cluster.embedded.restored_state import as_restored
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.keyvalue.store import skip_revisions
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.membership.state_loss import create_runs_file
 from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
 from gateway.cluster.wire.origins import origin_of
@@ -28,8 +28,6 @@ from gateway.disk.atomic_file import AtomicFile, give_to_owner
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import LOCK, default_state_dir
 from gateway.pipeline.plan.kinds import kinds
-
-_LOST_REVISIONS_MAX: Final = 10**9  # the same on every member; a thousand restores stay below `BASE_STEP`
 
 
 def initialise_member(
@@ -134,11 +132,10 @@ def locked(state_dir: Path) -> Iterator[None]:
 def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> str:
     """Save the file's state for the new members, and return the new cluster's origin.
 
-    Terms start again, because the members may use another algorithm. Revisions continue above those of the
-    lost writes, so that no watch, condition or lease from that time matches a new one.
+    Terms start again, because the members may use another algorithm.
     """
     before, state = decode_snapshot(file.read_bytes())
-    state = skip_revisions(state, _LOST_REVISIONS_MAX)
+    state = as_restored(Store.decode(state))
     snapshot = Snapshot(before.index, 0, Members(tuple(sorted(voters))))
     snapshots.save(GROUP, encode_snapshot(snapshot, state))
     return origin_of(b"%d " % before.index + state)

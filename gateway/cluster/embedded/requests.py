@@ -22,7 +22,7 @@ from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.cluster.embedded.changes import follow
 from gateway.cluster.embedded.reads import RETRY_S, read
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.incomplete_copies import missing_copy_error
+from gateway.cluster.incomplete_copies import incomplete_copy_error, missing_copy_error
 from gateway.cluster.keyvalue.paused_rules import PausedKeys
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
 from gateway.cluster.keyvalue.write_requests import is_for_agent
@@ -99,7 +99,8 @@ class ClusterRequests:
         elif request.action in {"put", "delete"}:
             key = request.key.encode()
             change = Put(key, request.value.encode()) if request.action == "put" else Delete(key)
-            if reason := missing_copy_error(member, key, now_ns=now_ns):
+            copy_error = missing_copy_error if request.action == "put" else incomplete_copy_error
+            if reason := copy_error(member, key, b"", now_ns=now_ns):
                 refused(503, reason)
             else:
                 self._write(change, on_result, refused, until_ns=until_ns)

@@ -10,6 +10,7 @@ import msgspec
 from gateway.cluster.wire.changes import Item, end_of
 
 PAUSED: Final = b"\x00sites/paused"
+RESTORED: Final = b"\x00sites/restored"  # exists from a restore until the first notice of another site
 READS: Final = b"\x00sites/reads/"  # followed by the name under which a member publishes its `Counts`
 
 

@@ -1,17 +1,18 @@
 """Reads of a copy that another site's policy has paused: what cannot be marked is fetched, or fails.
 
+The keys of a restored site count as paused until it has reached another site.
 `gateway.cluster.storage.sites.pause_notices` is the site agent's side.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Final
 
 import msgspec
 
-from gateway.cluster.keyvalue.paused_rules import PausedKeys
+from gateway.cluster.keyvalue.paused_rules import RESTORED, PausedKeys, PausedRules
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.generated.entry_pb2 import Entry
@@ -22,6 +23,7 @@ from gateway.core.errors import GatewayError
 # Beyond: The read fails as unavailable, and can be retried.
 FETCH_TIMEOUT_S: Final = 5.0
 FETCH_KEYS: Final = 100  # keys per request, so that a request to the agent fits in one value of the store
+_ALL_PAUSED: Final = PausedRules({"": (("*", True),)})
 
 
 class KeyRange(msgspec.Struct, frozen=True):
@@ -41,6 +43,10 @@ class PausedCopies(PausedKeys):
         # has the site agent fetch keys; raises `GatewayError`
         self.fetch: Callable[[Sequence[bytes] | KeyRange], Awaitable[None]] | None = None
 
+    def rules(self) -> PausedRules:
+        """Return the stored state, or one that covers all keys after a restore."""
+        return super().rules() if self._copy.get(RESTORED) is None else _ALL_PAUSED
+
     def mark(self, entries: Iterable[Entry]) -> None:
         """Set `may_be_stale` in the entries whose copy is paused."""
         for entry in entries if self.rules().sites else ():
@@ -52,11 +58,17 @@ class PausedCopies(PausedKeys):
 
         Raises `NoAnswer` if it remains unknown whether one of them exists.
         """
-        missing = [key for key in keys if self._copy.get(key) is None and self.rules().covering(key)]
-        reason = await self._fetch(
-            [missing[at : at + FETCH_KEYS] for at in range(0, len(missing), FETCH_KEYS)]
-        )
-        if reason and (unknown := [key for key in missing if self._copy.get(key) is None]):
+        missing = [key for key in keys if self._copy.get(key) is None]
+        await self.fetch_current(missing, required=missing)
+
+    async def fetch_current(self, keys: Iterable[bytes], *, required: Collection[bytes]) -> None:
+        """Bring paused keys up to date if possible. Raise as `fetch_missing` for the `required` ones."""
+        rules = self.rules()
+        paused = [key for key in keys if rules.covering(key)]
+        reason = await self._fetch([paused[at : at + FETCH_KEYS] for at in range(0, len(paused), FETCH_KEYS)])
+        if reason and (
+            unknown := [key for key in required if rules.covering(key) and not self._copy.get(key)]
+        ):
             name = unknown[0].decode(errors="backslashreplace")
             text = f"{name} is not in this site's paused copy, and cannot be fetched: {reason}"
             raise NoAnswer(text, may_have_happened=False)
@@ -75,6 +87,8 @@ class PausedCopies(PausedKeys):
         try:
             async with asyncio.timeout(FETCH_TIMEOUT_S):
                 for request in requests:
+                    if self._copy.get(RESTORED) is not None:
+                        return "this site was restored, and has not reached another site since"
                     if self.fetch is None:
                         return "this member is still starting"
                     await self.fetch(request)

@@ -13,10 +13,10 @@ from typing import ClassVar, Final
 import msgspec
 
 from gateway.aio.tasks.waiting import wait_at_most
-from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedRules
+from gateway.cluster.keyvalue.paused_rules import PAUSED, RESTORED, PausedKeys, PausedRules
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.settings.sites import SiteRule
-from gateway.cluster.storage.paused_copies import FETCH_KEYS, FETCH_TIMEOUT_S, KeyRange, PausedCopies
+from gateway.cluster.storage.paused_copies import FETCH_KEYS, FETCH_TIMEOUT_S, KeyRange
 from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgentError
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.policies import Policies
@@ -85,7 +85,7 @@ class PauseNotices:
         self._finder: Final = RuleFinder([rule.match for rule in rules])
         self._stream: Final = stream
         self._policies: Final = policies
-        self._paused: Final = PausedCopies(store.copy)
+        self._paused: Final = PausedKeys(store.copy.get)
         self._lock: Final = asyncio.Lock()
         self._needs_notice: Final = {site: asyncio.Event() for site in sorted(lines.others)}
 
@@ -109,6 +109,8 @@ class PauseNotices:
 
     async def run(self) -> None:
         """Notify each site whenever its paused rules change, until cancelled. Raises `NotAgentError`."""
+        if not self._needs_notice:  # no other site is left
+            await self._end_restore()
         async with asyncio.TaskGroup() as tasks:
             for site in self._needs_notice:
                 tasks.create_task(self._notify(site))
@@ -196,6 +198,7 @@ class PauseNotices:
             self._needs_notice[site].set()
         try:
             await self._store_notice(site, notice.rules)
+            await self._end_restore()
         except GatewayError as error:
             return PauseResponse(str(error))
         return PauseResponse()
@@ -208,6 +211,10 @@ class PauseNotices:
             if sites != before:
                 data = msgspec.msgpack.encode(PausedRules(sites))
                 await self._store.change([Put(PAUSED, data) if sites else Delete(PAUSED)])
+
+    async def _end_restore(self) -> None:
+        if self._store.copy.get(RESTORED) is not None:
+            await self._store.change([Delete(RESTORED)])
 
     async def _drop_notice(self, site: str) -> None:
         """Remove the notice of a site that is no longer configured."""

@@ -36,7 +36,7 @@ from gateway.cluster.storage.engine import (
 )
 from gateway.cluster.storage.new_rules import wait_for_guards
 from gateway.cluster.storage.sites.agreement.ended_leases import revoke
-from gateway.cluster.storage.sites.agreement.records import Changes, operation_keys
+from gateway.cluster.storage.sites.agreement.records import Changes, changed_keys, operation_keys
 from gateway.cluster.storage.sites.agreement.rules import AgreementRules
 from gateway.cluster.storage.sites.agreement.write_requests import wait_for_response
 from gateway.cluster.storage.sites.ports import AGENT
@@ -107,9 +107,14 @@ class AgentRoutingEngine:
         admitted = None
         if self._writes is not None:
             admitted = self._writes.admit(operation, self._clock.wall_ns() // 1_000_000)
-        if self._copies is not None:
-            await self._copies.ensure_keys(operation_keys(operation))
         changes = _changes_of(operation)
+        if self._copies is not None:
+            if self._copies.paused.rules().sites:  # its outcome must not depend on an outdated value
+                deleted = changed_keys(tuple([change for change in changes if isinstance(change, Delete)]))
+                checks = operation.checks if isinstance(operation, Transaction) else ()
+                checked = changed_keys(tuple([Delete(check.key) for check in checks]))
+                await self._copies.paused.fetch_current({*deleted, *checked}, required=deleted)
+            await self._copies.ensure_keys(operation_keys(operation))
         if self._guards is not None:
             await wait_for_guards(self._guards, self._copy, changes)
         if not (isinstance(operation, Transaction) and self._waits(changes, self._copy.get)):

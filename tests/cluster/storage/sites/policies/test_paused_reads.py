@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedKeys, PausedRules
+from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import NoAnswer
@@ -20,17 +21,19 @@ from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from gateway.cluster.storage.paused_copies import FETCH_TIMEOUT_S
 from gateway.cluster.storage.rpc.storage_service import StorageService
+from gateway.cluster.storage.sites.agreement.routing_engine import AgentRoutingEngine
 from gateway.cluster.storage.sites.changes.messages import Changed
 from gateway.cluster.storage.sites.pause_notices import FETCH_PATH
 from gateway.cluster.storage.sites.policies import UseHere
 from gateway.cluster.storage.sites.ports import SiteUnreachableError
 from gateway.cluster.wire.changes import end_of, prefix_start
-from gateway.cluster.wire.commands import Delete
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.cluster.wire.frames import ClientRequest, RangeRequest
 from gateway.core.errors import GatewayError
 from tests.cluster.cache.simulated_line import SimulatedMember
 from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
 from tests.cluster.storage.sites.plant import user_keys
+from tests.cluster.storage.sites.restore_command import restore_with_command
 from tests.support.declared_limits import reaches
 
 PAUSING = {"match": "a/*", "at": TWO, "policies": ["predictive"]}
@@ -44,7 +47,7 @@ class ReadPlant(MonitoredPlant):
         self.rules = [{"match": "a/live/*", "at": TWO}, {**PAUSING, **rule}]
         super().__init__(self.rules, line=line, lines=lines)
 
-    def service(self):
+    def copies(self):
         async def fetch(keys):
             if error := (await self.request("south", FETCH_PATH, "POST", msgspec.json.encode(keys))).fault:
                 raise GatewayError(error)
@@ -52,7 +55,11 @@ class ReadPlant(MonitoredPlant):
         south = self["south"]
         copies = DroppedCopies(south.engine, south.copy)
         copies.paused.fetch = fetch
-        return StorageService(south.engine, south.copy, clock=south.clock, dropped_copies=copies)
+        return copies
+
+    def service(self):
+        south = self["south"]
+        return StorageService(south.engine, south.copy, clock=south.clock, dropped_copies=self.copies())
 
     async def read(self, key):
         return (await self.service().Read(messages.ReadRequest(key=key), CALL)).entry
@@ -181,6 +188,28 @@ def test_a_copy_is_marked_until_it_has_caught_up():
     plant.play(story)
 
 
+def test_a_deletion_and_a_condition_see_the_value_that_a_policy_holds_back():
+    plant = ReadPlant()
+
+    async def story():
+        await plant.write("north", b"a/changed", b"old")
+        await plant["north"].parts[0].stream.send_requested("south", [b"a/changed"])
+        for key in b"a/changed", b"a/added", b"a/deleted", b"a/later":
+            await plant.write("north", key, b"new")
+        await asyncio.sleep(5)
+        south = plant["south"]
+        engine = AgentRoutingEngine(south.engine, south.copy, copies=plant.copies())
+        for check in Check(b"a/changed", value=b"old"), Check(b"a/added", revision=0):
+            assert not (await engine.change(Transaction((check,), (Put(b"out", b""),)))).is_done
+        assert (await engine.change(Delete(b"a/deleted"))).count == 1
+        plant.cut(*TWO)
+        with pytest.raises(NoAnswer, match="cannot be fetched"):
+            await engine.change(Delete(b"a/later"))
+        assert (await engine.change(Delete(b"a/changed"))).count == 1
+
+    plant.play(story)
+
+
 def test_missing_keys_are_fetched():
     plant = ReadPlant()
 
@@ -253,5 +282,31 @@ def test_the_mark_returns_after_a_restore_and_ends_with_the_policy():
             await asyncio.sleep(5)
             assert await plant.is_marked() is is_marked
             plant.rules[1]["policies"] = []
+
+    plant.play(story)
+
+
+def test_a_restored_site_is_marked_until_it_has_reached_another():
+    plant = ReadPlant()
+
+    async def story():
+        await plant.write("north", b"a/live/1", b"old")
+        await asyncio.sleep(5)
+        backup = restore_with_command(plant["south"].engine.store.encode())
+        await plant.write("north", b"a/live/1", b"new")
+        await asyncio.sleep(5)
+        plant.cut(*TWO)
+        await plant["south"].stop()
+        plant["south"].engine.store = Store.decode(backup)
+        await plant["south"].start()
+        await asyncio.sleep(20)
+        assert await plant.list("a/") == {"a/live/1": (b"old", True)}
+        assert (await plant.read("a/live/1")).may_be_stale
+        with pytest.raises(NoAnswer, match="this site was restored"):
+            await plant.read("a/live/2")
+        plant.heal()
+        await asyncio.sleep(20)
+        entry = await plant.read("a/live/1")
+        assert (entry.value, entry.may_be_stale) == (b"new", False)
 
     plant.play(story)

@@ -1,0 +1,24 @@
+"""The changes that tell a restored store from the one that it replaces."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.cluster.keyvalue.paused_rules import RESTORED
+from gateway.cluster.keyvalue.store import Store, skip_revisions
+from gateway.cluster.storage.sites.ports import SITES
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Put, Request
+
+LOST_REVISIONS_MAX: Final = 10**9  # hundreds of restores stay below `BASE_STEP`
+
+
+def as_restored(store: Store, skipped: int = LOST_REVISIONS_MAX) -> bytes:
+    """Return the state with which a store continues after a restore. This changes `store`.
+
+    Its revisions continue above those of the lost writes, so that no watch, condition or lease from that time
+    matches a new one. A site's keys count as outdated until it has reached another site.
+    """
+    if store.range(SITES, end_of(SITES), limit=1):
+        store.apply(store.applied_index, Request(0, Put(RESTORED, b"")))
+    return skip_revisions(store.encode(), skipped)
