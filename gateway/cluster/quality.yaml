@@ -15,12 +15,12 @@ store:
   a cached key that changes but is not read expires: {status: todo, kind: defect, why: "a change from the store counts as a use for `keep`"}
   a watch detects a restore with any algorithm, also when its client resumes it after an outage: {status: done, proof: [tests/cluster/test_restored_watches.py]}
   a gateway writes its shadows to a restored store again: {status: done, proof: [tests/features/shadows/test_cluster_exchange.py]}
-  "`gateway cluster restore` reuses no revision": {status: done, proof: [tests/cluster/test_cluster_commands.py]}
+  "`gateway cluster restore` and the restore of a sole member reuse no revision": {status: done, proof: [tests/cluster/test_cluster_commands.py, tests/cluster/test_restore_of_a_sole_member.py]}
   a new client's watch from a saved revision detects every restore:
     status: todo
     kind: defect
     risk: wrong
-    when: "A watch that a new client or `gateway cluster watch` starts from a saved revision can miss that the store has lost that revision, if it was restored from a gateway's backup, or twice from one snapshot. Its program keeps values that the store no longer has."
+    when: "A store reuses revisions if it comes back from a disk image, from the backups of several members, or a second time from one snapshot. A condition on a lost revision can then match another value, and a new watch from such a revision can miss the restore."
     remedy: "After a restore, have programs read their keys again."
     why: "a program that has just read the restored store sends the same request, so only a position that also names the history could tell them apart"
   changes older than those in memory: {status: todo, kind: not-planned, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}

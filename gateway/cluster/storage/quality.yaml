@@ -97,7 +97,7 @@ engines:
     status: todo
     kind: defect
     risk: wrong
-    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused. It never does if the storage process's index holds no trace of the lost writes: if its gateway was restored too, or was down while they were made."
+    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused, as it is by etcd, NATS or a disk image. It never does if the storage process's index holds no trace of the lost writes: if its gateway was restored too, or was down while they were made."
     remedy: "Have programs list their keys again, or restore etcd with `--bump-revision` and `--mark-compacted`."
     why: "a watch request contains only a revision, and a program that has just listed the restored store sends the same one"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
@@ -247,6 +247,7 @@ what sites agree on:
     risk: wrong
     when: "If you restore a site while another is empty or restored too, and no other site is reachable, keys that were deleted after the backup can reappear. So can keys whose deletion 0.6.0 has purged."
     remedy: "Restore one site at a time, from a recent backup."
+  a restored site's reads are marked until it has reached another: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py::test_a_restored_site_is_marked_until_it_has_reached_another]}
   the same if two sites are restored in turn: {status: done, proof: [tests/cluster/storage/sites/changes/test_old_deletions.py::test_key_stays_deleted_if_two_sites_are_restored_in_turn]}
 
 what changed goes to other sites:

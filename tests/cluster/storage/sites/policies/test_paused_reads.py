@@ -296,7 +296,7 @@ def test_a_restored_site_is_marked_until_it_has_reached_another():
         await plant.write("north", b"a/live/1", b"new")
         await asyncio.sleep(5)
         plant.cut(*TWO)
-        await plant["south"].stop()
+        await plant["south"].crash()
         plant["south"].engine.store = Store.decode(backup)
         await plant["south"].start()
         await asyncio.sleep(20)
