@@ -30,6 +30,7 @@ _NOT_YET_READ: Final[Quality] = q.BAD | q.NOT_YET_READ
 # An old value from a queue expires only after this time, because newer ones usually follow it.
 _BACKLOG_GRACE_NS: Final = 2 * 10**9
 _load_zone: Final = cache(load_zone)  # it reads a file
+_SPARSE_RATIO: Final = 4
 _TIME: Final = -1  # the key of the time field among the problems
 
 
@@ -95,7 +96,7 @@ class MessageReader:
             device.tags, TagGroup, tuple(layout.index) if names is None else names, keys.quality, keys.time
         )
         self._awaited = per_template(device.tags, TagPaths, names).required  # no message has had these yet
-        self._is_simple = self._compiled.items is None and not self._awaited
+        self._is_simple = not (self._compiled.has_items or self._awaited)  # `_extract` reads the next record
         self._keys: Final = keys
         self._lacks_records = False
         columns = tuple([layout.index[name] for name in self._compiled.names])
@@ -149,6 +150,7 @@ class MessageReader:
             self._newest_ns = max(self._newest_ns, min(source_ns, received_ns))
         self._has_messages = True
         if not (is_clean and age is not _RETAINED and self.columns):
+            self._is_simple = not self._is_sparse(len(results) - results.count(MISSING))
             return self._read_rows(zip(count(), results, repeat(source_ns)), age, received_ns, monotonic_ns)
         origin_ns = monotonic_ns - lag_ns
         quality = AGE_UNKNOWN if source_ns is None and age not in _FRESH else q.GOOD
@@ -176,7 +178,7 @@ class MessageReader:
 
     def has_own_time(self, record: Any, received_ns: int) -> bool:
         """Return whether a record has one device time for all its values."""
-        if self._time_path is None or self._compiled.items is not None:
+        if self._time_path is None or self._compiled.has_items:
             return False
         return self._own_time(follow(record, self._time_steps), received_ns) is not None
 
@@ -253,6 +255,10 @@ class MessageReader:
                 texts.append(f"{name}: no message so far has the field {path}")
         return texts
 
+    def _is_sparse(self, fields: int) -> bool:
+        """Return whether following so many fields of a record is faster than trying all tags."""
+        return fields * _SPARSE_RATIO < len(self._states) and not self._is_polled
+
     def _own_time(self, field: Any, received_ns: int) -> int | None:
         if field is ABSENT:
             self._problems[_TIME] = f"the last message has no field {self._time_path}"
@@ -276,15 +282,10 @@ class MessageReader:
         return self._states
 
     def _read_items(self, record: Any, age: Age, received_ns: int, monotonic_ns: int) -> list[Batch]:
-        """Read a record with selection by key, a quality field, or required fields that are still awaited."""
-        self._has_messages, items = True, self._compiled.items
+        """Read a record with keys, a quality field or awaited fields, or one that follows a sparse record."""
+        self._has_messages, readings = True, self._compiled.items.readings(record)
         self._awaited = tuple(steps for steps in self._awaited if follow(record, steps) is ABSENT)
-        self._is_simple = items is None and not self._awaited
-        if items is None:
-            results, time = self._extract(record)[0], follow(record, self._time_steps)
-            readings = [[(row, result, time) for row, result in enumerate(results) if result is not MISSING]]
-        else:
-            readings = items.readings(record)
+        self._is_simple = not (self._compiled.has_items or self._awaited or self._is_sparse(len(readings[0])))
         if len(readings) > 1 and self._is_polled:
             readings = [readings[0] + [(row, _AMBIGUOUS, time) for row, _, time in readings[1]]]
         elif len(readings) > 1 and age is _RETAINED and self._time_path is None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Final, cast
 
 from gateway.config.site import TagSpec
@@ -26,14 +27,20 @@ class TagGroup:
         self.names: Final = names
         self.rows: Final = {name: row for row, name in enumerate(names)}
         self.tags: Final = [cast("MessageTag", specs[name].model) for name in names]
-        has_items = quality is not None or any(has_key(tag.steps) for tag in self.tags)
-        self.items: Final = ItemReader(self.tags, quality, time) if has_items else None
-        self.extract: Final = compile_fields(() if has_items else self.tags)
+        self._quality: Final = quality
+        self._time: Final = time
+        self.has_items: Final = quality is not None or any(has_key(tag.steps) for tag in self.tags)
+        self.extract: Final = compile_fields(() if self.has_items else self.tags)
         self.is_plain: Final = all(not tag.at and tag.type != "structure" for tag in self.tags)
         bands = {row: _deadband(specs[name].point) for row, name in enumerate(names)}
         self.deadbands: Final = {
             row: band for row, band in bands.items() if band and not self.tags[row].has_expression
         }
+
+    @cached_property
+    def items(self) -> ItemReader:
+        """The reader for any record. `extract` is faster for most, but cannot be used with `has_items`."""
+        return ItemReader(self.tags, self._quality, self._time)
 
 
 def _deadband(point: Point) -> float:
