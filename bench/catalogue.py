@@ -60,7 +60,7 @@ from bench.operation import (
     reloading,
     site_comparison,
 )
-from bench.pipeline import databases, durable, slow_lines, sparkplug, windows
+from bench.pipeline import databases, durable, floats, slow_lines, sparkplug, windows
 from bench.pipeline.consumption import measure_consumption
 from bench.pipeline.history import measure_history, measure_history_pages
 from bench.pipeline.translation import measure_translation
@@ -108,6 +108,7 @@ def rows(programs: Programs, folder: Path, plan: Plan, baseline: str) -> dict[st
             "1k tags 1s", gateway(few), mode=Mode.ALL, devices=plan.devices // 10, is_timed=True
         ),
         "10k tags 1s": lambda: row("10k tags 1s", gateway(second), mode=Mode.ALL, is_timed=True),
+        "100k floats": lambda: floats.measure_floats(folder / "100k floats", plan),
         "commands": lambda: row(
             "commands",
             gateway(replace(flat, is_writable=True)),

@@ -25,7 +25,7 @@ def describe_features() -> str:
     parts = [
         f"journal, commit every {site.journal.commit_ns // 1_000_000} ms",
         f"buffer {rule.model.buffer.max_bytes // 10**6} MB, full: {rule.model.buffer.full}",
-        f"MQTT {uplink.model.version} QoS {rule.qos}",
+        f"MQTT {uplink.model.version or 5} QoS {rule.qos}",
         f"report on {rule.model.report.on}",
         f"{rule.model.format} with {', '.join(rule.model.fields.values())}",
         f"commands with audit, dedupe: {commands.model.rule.dedupe}",
