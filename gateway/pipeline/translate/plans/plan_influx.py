@@ -157,9 +157,8 @@ class InfluxPlan:
     # positional arguments are faster
     def _make_shape(self, columns: tuple[int, ...] | None, is_untimed: bool, time_quality: Quality) -> Shape:  # noqa: FBT001
         """Return a line template with placeholders, the rows that fill it, and their encoder."""
-        selected = set(self._columns)
         batch_columns = tuple(range(len(self._layout))) if columns is None else columns
-        rows = tuple(row for row, column in enumerate(batch_columns) if column in selected)
+        rows = tuple(row for row, column in enumerate(batch_columns) if column in self._column_set)
         published = tuple(batch_columns[index] for index in rows)
         if len(set(published)) != len(published):  # a column repeats, so several lines are needed
             return b"", (), NumberEncoder(self._layout, ())
