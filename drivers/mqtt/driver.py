@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -199,6 +201,11 @@ class MqttDriver:
         return self._on_messages(deliveries) + waiting if deliveries else waiting
 
     def _on_messages(self, deliveries: Sequence[Delivery]) -> list[Receipt]:
+        """Store messages together. A redelivery is judged only once those before it count as taken."""
+        runs = [list(run) for _, run in groupby(deliveries, attrgetter("is_duplicate"))]
+        return [receipt for run in runs or [[]] for receipt in self._store(run)]
+
+    def _store(self, deliveries: Sequence[Delivery]) -> list[Receipt]:
         self._discovery.release()
         self._duplicates.begin()
         held: list[Receipt] = []

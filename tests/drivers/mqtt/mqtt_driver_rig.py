@@ -60,9 +60,9 @@ def compile_link(folder, devices, port=1, gateway=(), **link_keys):
 class Rig:
     """A driver. It connects only within `running`; `deliver` bypasses the broker."""
 
-    def __init__(self, folder, devices, port=1, clock=None, **link_keys):
+    def __init__(self, folder, devices, port=1, clock=None, sink=None, **link_keys):
         self.clock = clock or SystemClock()
-        self.sink = Recorder()
+        self.sink = sink or Recorder()
         self.parts = compile_link(folder, devices, port, **link_keys)
         self.driver = self.parts.make_driver(sink=self.sink, clock=self.clock)
         self.driver.set_state_dir(folder)
