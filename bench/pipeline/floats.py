@@ -75,7 +75,7 @@ class _Program:
         self.process: Final = stack.enter_context(running("subject", command, folder=folder))
 
     def _record(self, _client: Client, _userdata: object, message: MQTTMessage) -> None:
-        self.messages.append((message.topic, message.payload if message.qos else b'{"v":{}}'))
+        self.messages.append((message.topic, bytes(message.payload) if message.qos else b'{"v":{}}'))
 
     def has_scanned(self, devices: int) -> bool:
         """Return whether each device has sent a message."""

@@ -13,7 +13,7 @@ from gateway.kit.messages.models import MessageTag, QualityField
 from gateway.kit.messages.paths import ABSENT, ByKey, comparable, follow, parse_path
 from gateway.kit.messages.reader import Age
 from gateway.kit.messages.values import MISSING, Flagged, with_quality
-from tests.kit.messages.test_message_reader import START_S, Rig
+from tests.kit.messages.message_rig import START_S, Rig
 
 SHAPES = {  # a tag's path, the device's keys, and the message with some tags
     "flat": ("t{}", {}, lambda numbers: {f"t{n}": n for n in numbers}),

@@ -97,7 +97,7 @@ async def test_reads_share_a_commit_only_while_the_window_has_room(window, is_sh
                 asyncio.get_running_loop().call_later(0.001, driver.receipts.pop(0).commit)
 
         driver.sink.commit_soon = commit
-        payloads = numbers(8000)  # for longer than `LAG_MAX_NS`
+        payloads = numbers(20_000)  # it takes some seconds to learn the window
         for first in range(0, len(payloads), 20):
             broker.publish(*payloads[first : first + 20])
             await asyncio.sleep(0.01)
