@@ -3,10 +3,11 @@
 import socket
 import subprocess
 import sys
+from importlib.metadata import packages_distributions
 
 import pytest
 
-from tests.support.loaded_modules import ROOT, assert_not_loaded
+from tests.support.loaded_modules import ROOT, assert_not_loaded, modules_loaded_by
 from tests.system.plant import ANSWERS_WITHIN
 
 pytestmark = pytest.mark.integration
@@ -23,6 +24,7 @@ OPTIONAL_PARTS = (
     "cryptography",
     "rich",
     "drivers.modbus.wire.line",
+    "gateway.config.document_models",
     "gateway.config.draft",
     "gateway.core.documents.document",
     "gateway.pipeline.flow.times.timeline",
@@ -36,6 +38,11 @@ OPTIONAL_PARTS = (
     "gateway.pipeline.translate.expressions.expression",
     "gateway.pipeline.translate.home_assistant",
 )
+OWN_MODULES_MAX = 900  # each costs about 35 kB and half a millisecond
+LIBRARIES = {
+    *("annotated_types", "click", "h11", "msgspec", "pydantic", "pydantic_core", "typing_extensions"),
+    *("typing_inspection", "uvloop", "yaml", "zstandard"),
+}
 SLOW_IMPORTS = ("asyncio", "pydantic", "pydantic_core", "yaml", "gateway.config", "gateway.pipeline.flow")
 
 
@@ -69,7 +76,12 @@ def modules_in(output):
 
 def test_a_plain_site_loads_no_optional_part(gateway):
     gateway.stop(within_s=60)
-    assert_not_loaded(OPTIONAL_PARTS, modules_in(gateway.log_path.read_text()))
+    modules = modules_in(gateway.log_path.read_text())
+    assert_not_loaded(OPTIONAL_PARTS, modules)
+    assert sum(name.startswith(("gateway.", "drivers.")) for name in modules) <= OWN_MODULES_MAX
+    packages = {name.partition(".")[0] for name in {*modules} - modules_loaded_by("")}
+    installed = {name for name in packages & packages_distributions().keys() if not name.startswith("_")}
+    assert installed - {"gateway", "drivers", *sys.stdlib_module_names} <= LIBRARIES
 
 
 def test_read_and_status_load_only_the_client(gateway):

@@ -10,12 +10,10 @@ import sys
 from pathlib import Path
 
 from gateway.aio.host.process import run_process
-from gateway.cli.consoles.console_address import invitation
 from gateway.console.handover import HolderLink
 from gateway.console.server import ConsoleServer
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import CONSOLE_FILES, console_socket
-from gateway.terminal.text import echo
 
 _log = logging.getLogger("gateway.console")
 
@@ -24,6 +22,10 @@ async def serve(holder: HolderLink, state: Path, program: str = "") -> int:
     """Serve the console of the gateway in `state`, and return the exit code."""
 
     def print_address(url: str) -> None:
+        # a console that the holder has started again prints nothing, and needs neither users nor `click`
+        from gateway.cli.consoles.console_address import invitation
+        from gateway.terminal.text import echo
+
         try:
             # the address that `gateway init` has just printed must keep working
             lines = invitation(state, url, keeps_earlier=True, program=program)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from importlib import import_module
-from importlib.metadata import EntryPoint, entry_points
+from importlib.metadata import EntryPoint
 from importlib.util import find_spec
 from typing import Any, Final
 
 import msgspec
 
-from gateway.config.plugins.packages import PluginError, load_guarded, load_plugin, package_name
+from gateway.config.plugins.packages import PluginError, entry_points, load_guarded, load_plugin, package_name
 from gateway.core.feature import CONTRACT, Feature
 from gateway.shipped_features import SHIPPED_FEATURES
 

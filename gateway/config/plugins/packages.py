@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
-from importlib import import_module
-from importlib.metadata import EntryPoint
+from functools import lru_cache
+from importlib import import_module, metadata
+from importlib.metadata import EntryPoint, EntryPoints
 from typing import Any, Protocol, TypeVar
 
 from gateway.core.errors import GatewayError
@@ -24,6 +26,16 @@ class Plugin(Protocol):
 
 
 PluginT = TypeVar("PluginT", bound=Plugin)
+
+
+def entry_points(*, group: str) -> EntryPoints:
+    """Return the entry points of a group. All groups share one search of the installed packages."""
+    return _search_packages(tuple(sys.path))(group=group)
+
+
+@lru_cache(maxsize=1)
+def _search_packages(_path: tuple[str, ...]) -> Callable[..., EntryPoints]:
+    return metadata.entry_points().select
 
 
 def lazy_part(reference: str) -> Callable[..., Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from importlib import import_module
-from importlib.metadata import EntryPoint, entry_points
+from importlib.metadata import EntryPoint
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -15,6 +15,7 @@ from gateway.config.kinds import DocumentModels
 from gateway.config.plugins.packages import (
     PluginError,
     describe_missing,
+    entry_points,
     load_guarded,
     load_plugin,
     package_name,

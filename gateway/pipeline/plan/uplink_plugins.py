@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import cache
 from importlib import import_module
-from importlib.metadata import EntryPoint, entry_points
+from importlib.metadata import EntryPoint
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +13,7 @@ from gateway.config.models import UplinkModel
 from gateway.config.plugins.packages import (
     PluginError,
     describe_missing,
+    entry_points,
     load_guarded,
     load_plugin,
     package_name,

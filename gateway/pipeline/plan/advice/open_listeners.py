@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 import msgspec
 
-from gateway.config.document_models import DocumentsSpec, SourceModel
 from gateway.config.keys.networks import is_local
 from gateway.config.models import ServerLink
 from gateway.config.site import Site
 from gateway.core.changes.change_plan import Change, Consequence, Impact
 from gateway.core.formatting import first_few
 from gateway.core.health.components import ComponentKind, component_id
+
+if TYPE_CHECKING:  # a site without documents does not load their models
+    from gateway.config.document_models import DocumentsSpec, SourceModel
 
 SUBJECT: Final = "open listeners"
 REMEDY: Final = "Set `allow` to the addresses that may connect, or to the word any"
@@ -78,7 +80,7 @@ def open_listeners(site: Site) -> tuple[OpenListener, ...]:
                         settings=_digest(link.model),
                     )
                 )
-    documents = site.section(DocumentsSpec)
+    documents = cast("DocumentsSpec | None", site.specs.get("documents"))
     for name, source in () if documents is None else documents.sources.items():
         if address := _open_address(source.model):
             found.append(
