@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from drivers.opcua.services import ServiceError, Session
@@ -11,6 +11,7 @@ from drivers.opcua.structures import Structure
 from drivers.opcua.wire.binary import CODEC_ERRORS
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import EncodedArray
+from gateway.aio.tasks.pacing import run_in_turns
 from gateway.core.tasks import Launch
 
 _FILLED: Final = object()
@@ -31,10 +32,7 @@ def respond_in_batches(
     async def finish() -> None:
         outcome: Structure | ServiceError = ServiceError(StatusCode.BadInternalError)
         try:
-            for _ in turns:
-                await asyncio.sleep(0)
-            for _ in encode_results(response):
-                await asyncio.sleep(0)
+            await run_in_turns(chain(turns, encode_results(response)))
             outcome = response
         except ServiceError as error:
             outcome = error

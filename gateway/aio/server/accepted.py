@@ -199,6 +199,10 @@ class _WatchedPump(Pump):
         if not connection.is_valid and not self._reason:
             connection.check_valid()
 
+    def _turn_priority(self) -> int | None:
+        """Admitted clients wait behind the devices, in order of arrival."""
+        return 0 if self._is_tcp and self._connection.is_valid else None
+
 
 def _has_received(sock: socket.socket) -> bool:
     """Return whether the kernel has received any bytes.

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count
 from typing import Final
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from gateway.aio.environment import current_environment
 
@@ -34,12 +34,21 @@ class Pacer:
             self._due_ns = self._monotonic_ns() + SLICE_NS
 
 
+async def run_in_turns(steps: Iterator[None]) -> None:
+    """Run a job that yields every few milliseconds. All such jobs share one step per event loop iteration."""
+    turn = _step_locks.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+    while True:
+        async with turn:
+            await asyncio.sleep(0)
+            if next(steps, True):
+                return
+
+
 class ReadTurns:
     """Keeps the reads of many connections, which may all be ready at once, from adding up to a long pause.
 
     When an iteration of the event loop has used its time, further reads wait in a queue. Each iteration then
-    gives the same time to that queue and to new reads. Connections that were read recently go first, because
-    they have the shortest scans.
+    gives the same time to that queue and to new reads.
     """
 
     __slots__ = ("_order", "_spent_ns", "_waiting", "is_over")
@@ -62,9 +71,9 @@ class ReadTurns:
         self._spent_ns += took_ns
         self.is_over = self._spent_ns >= _TURN_NS
 
-    def defer(self, read: Callable[[], None], last_read_ns: int) -> None:
-        """Queue a read. Call this only while `is_over`."""
-        heappush(self._waiting, (-last_read_ns, next(self._order), read))
+    def defer(self, read: Callable[[], None], priority: int) -> None:
+        """Queue a read. The highest priority goes first. Call this only while `is_over`."""
+        heappush(self._waiting, (-priority, next(self._order), read))
 
     def _next_turn(self) -> None:
         self._spent_ns, self.is_over = 1, False  # not 0, so that `add` schedules nothing
@@ -76,3 +85,4 @@ class ReadTurns:
 
 
 _turns: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, ReadTurns]] = WeakKeyDictionary()
+_step_locks: Final[WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakValueDictionary()

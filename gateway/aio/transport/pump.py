@@ -440,13 +440,20 @@ class Pump(Receiver):
         whole_bytes, self._whole_bytes = self._whole_bytes, _CHUNK_BYTES
         if self._backlog:  # TLS may deliver what it has decrypted although reading is paused
             self._backlog += data
-        elif self._turns.is_over and self._device_socket is not None:
+        elif self._turns.is_over and self._turn_priority() is not None:
             self._postpone(data)
-            self._turns.defer(self._receive_backlog, self._read_ns)
+            self._receive_in_turn()
         elif len(data) <= whole_bytes or self._is_datagram:
             self._receive(data)
         else:
             self._receive_in_chunks(data)
+
+    def _turn_priority(self) -> int | None:
+        """Return the priority of a read in `ReadTurns`, or None if it never waits.
+
+        Devices that were read recently go first, because they have the shortest scans.
+        """
+        return None if self._device_socket is None else self._read_ns
 
     def _receive_in_chunks(self, data: bytes) -> None:
         """Process a large read in chunks for one time slice.
@@ -459,7 +466,7 @@ class Pump(Receiver):
                 return
             if self._spent_ns >= SLICE_NS:
                 self._postpone(data[start:])
-                self._loop.call_soon(self._receive_backlog)
+                self._loop.call_soon(self._receive_in_turn)
                 return
             self._receive(data[start : start + _CHUNK_BYTES])
             now_ns = self._clock.monotonic_ns()
@@ -471,6 +478,12 @@ class Pump(Receiver):
             self._is_reading_paused or self._is_gathering or self._reason
         ):
             self._transport.pause_reading()
+
+    def _receive_in_turn(self) -> None:
+        if self._turns.is_over and (priority := self._turn_priority()) is not None:
+            self._turns.defer(self._receive_backlog, priority)
+        else:
+            self._receive_backlog()
 
     def _receive_backlog(self) -> None:
         if self._backlog:

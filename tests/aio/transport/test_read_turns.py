@@ -1,4 +1,4 @@
-"""Many devices whose responses are ready at once, and costly to process, take turns with other work."""
+"""Many devices or clients whose data is ready at once, and costly to process, take turns with other work."""
 
 import asyncio
 import contextlib
@@ -8,6 +8,7 @@ import pytest
 import uvloop
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.server.accepted import Connection
 from gateway.aio.transport.pump import Pump, Traffic
 from tests.aio.memory import until
 from tests.aio.scripted_session import RecordingOwner
@@ -37,12 +38,16 @@ class BusyOwner(RecordingOwner):
 
 
 @contextlib.asynccontextmanager
-async def devices(order):
+async def devices(order, *, are_clients=False):
     loop, clock, connected = asyncio.get_running_loop(), WorkClock(), []
     with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as peers:
         for _ in range(DEVICES):
             owner = BusyOwner(clock, order)
-            pump = Pump(owner, clock=clock, loop=loop, traffic=Traffic(), is_device=True)
+            if are_clients:
+                (connection := Connection(None, 0)).mark_valid()
+                pump = connection.start(owner, clock)
+            else:
+                pump = Pump(owner, clock=clock, loop=loop, traffic=Traffic(), is_device=True)
             await loop.create_connection(lambda pump=pump: pump, *server.getsockname())
             connected.append((pump, owner, peers.enter_context(server.accept()[0])))
         async with asyncio.timeout(30):
@@ -53,10 +58,11 @@ async def devices(order):
 
 
 @BOTH_LOOPS
-def test_a_burst_is_spread_over_iterations_and_nothing_is_lost_before_a_close(run):
+@pytest.mark.parametrize("are_clients", [False, True], ids=["devices", "clients"])
+def test_a_burst_is_spread_over_iterations_and_nothing_is_lost_before_a_close(run, are_clients):
     async def main():
         order, most = [], 0
-        async with devices(order) as connected:
+        async with devices(order, are_clients=are_clients) as connected:
             for _, _, peer in connected:
                 peer.send(b"ab")
                 peer.close()
@@ -85,5 +91,38 @@ def test_the_device_that_was_read_last_overtakes_the_burst(run):
                 peer.send(b"b")
             await until(lambda: len(order) == DEVICES)
             assert order.index(connected[-1][1]) <= 2
+
+    run(main())
+
+
+@BOTH_LOOPS
+def test_clients_that_keep_asking_starve_no_other(run):
+    async def main():
+        order = []
+        async with devices(order, are_clients=True) as connected:
+            peers, seen = {owner: peer for _, owner, peer in connected}, 0
+            for peer in peers.values():
+                peer.send(b"a")
+            while len(set(order)) < DEVICES:
+                assert len(order) < 4 * DEVICES
+                for owner in order[seen:]:
+                    peers[owner].send(b"a")
+                seen = len(order)
+                await asyncio.sleep(0)
+
+    run(main())
+
+
+@BOTH_LOOPS
+def test_the_rest_of_a_large_read_takes_turns_too(run):
+    async def main():
+        order, data = [], bytes(range(250)) * 200
+        async with devices(order, are_clients=True) as connected:
+            for _, _, peer in connected:
+                peer.sendall(data)
+            while any(b"".join(owner.events[1:]) != data for _, owner, _ in connected):
+                before = len(order)
+                await asyncio.sleep(0)
+                assert len(order) - before <= 6
 
     run(main())

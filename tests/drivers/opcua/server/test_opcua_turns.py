@@ -29,8 +29,8 @@ def respond_and_count_lookups(site, request, session, monkeypatch):
 
     async def main():
         assert site.services[type(request)](session, request, NOW) is None
-        task = asyncio.create_task(site._tasks.pop())
-        while not task.done():
+        tasks = asyncio.gather(*(site._tasks.pop() for _ in range(len(site._tasks))))
+        while not tasks.done():
             lookups.append(0)
             await asyncio.sleep(0)
 
@@ -51,6 +51,16 @@ def test_browse_is_sliced_whether_or_not_references_match(site, monkeypatch, nod
     results = structures.decode(structures.encode(response)).results
     assert results == [site.browse(point("press-1"), node_class_mask=node_class_mask)] * 10
     assert bool(results[0].references) is is_found
+
+
+def test_the_requests_of_many_clients_share_one_slice(site, monkeypatch):
+    node = structures.BrowseDescription(node_id=point("press-1"), result_mask=63)
+    request, others = structures.BrowseRequest(nodes_to_browse=[node] * 10), [Session() for _ in range(5)]
+    for session in others:
+        assert site.services[structures.BrowseRequest](session, request, NOW) is None
+    response, most = respond_and_count_lookups(site, request, Session(), monkeypatch)
+    assert most <= browsing.REFERENCES_PER_BATCH
+    assert {structures.encode(session.answers.pop()) for session in others} == {structures.encode(response)}
 
 
 def test_browse_next_is_sliced(site, monkeypatch):
