@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from importlib import import_module
 from typing import Protocol
 
 import msgspec
@@ -32,3 +34,9 @@ def management(ports: Ports) -> ManagementParts:
     if service is None:
         raise InvariantError("the gateway has no management service")
     return service.management_parts()
+
+
+async def audit_log(ports: Ports) -> AccessLog:
+    """Return the audit log to a route of `/v1`, without pausing the scans while the management API loads."""
+    await asyncio.to_thread(import_module, "gateway.api.management.resources")
+    return management(ports).audit

@@ -67,7 +67,8 @@ class _ConsumptionResource:
         )
         writer = SheetWriter(building, words, numbers, rescaled_ns)
         heading = section.building, section.sender, writer.date(table.now)
-        return json_response(Sheets(language, words, *heading, writer.sheets(table, period.shifted(-1))))
+        sheets = await asyncio.to_thread(writer.sheets, table, period.shifted(-1))
+        return json_response(Sheets(language, words, *heading, sheets))
 
     async def _table(self, query: ConsumptionQuery) -> Table:
         return await build_table(query, await self._source.load(), self._source)

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.management.parts import management
+from gateway.api.management.parts import audit_log
 from gateway.api.request import ApiError, Caller, Listener, Request, Response, json_response
 from gateway.api.route import Route
 from gateway.core.clock import NS_PER_S
@@ -72,7 +72,8 @@ class _EntryResource:
                     name, tenant, meter.kind.unit, meter.is_detail, meter.flat.name, point.unit, meter.ratio
                 )
             )
-        entries = sorted(_listed(building, named), key=lambda entry: (entry.day, entry.tag))
+        entries = await asyncio.to_thread(_listed, building, named)
+        entries.sort(key=lambda entry: (entry.day, entry.tag))
         return json_response(EntryList(entries, meters))
 
     async def readings(self, request: Request) -> Response:
@@ -135,13 +136,13 @@ class _EntryResource:
             raise ApiError(400, str(error)) from None
         new = await self._source.with_entries(partial(_imported, rows, building, request.caller.name))
         if not sent.confirm and (problems := await misfits(self._source, building, new)):
-            texts = [f"Row {rows[position][0]}: {problem}." for position, problem in problems[:5]]
+            texts = [f"Row {rows[position][0]}: {problem}." for position, problem in problems if problem]
             summary = f"Rows that do not fit: {len(problems)}. If they are right, confirm them"
             raise ApiError(409, "\n".join([*texts, summary]), field="confirm")
-        await management(self._source.ports).audit.change(
-            request.caller, "import meter readings", f"{len(new)} readings"
-        )
-        listed = _listed(building, [(meter.point.name, item.entry) for meter, item in new])
+        audit = await audit_log(self._source.ports)
+        await audit.change(request.caller, "import meter readings", f"{len(new)} readings")
+        named = [(meter.point.name, item.entry) for meter, item in new]
+        listed = await asyncio.to_thread(_listed, building, named)
         return await self._store(listed, {item.id: item.entry for _, item in new})
 
     async def withdraw(self, request: Request) -> Response:
@@ -154,9 +155,9 @@ class _EntryResource:
         )
 
     async def _audited(self, caller: Caller, verb: str, listed: list[ListedEntry]) -> list[ListedEntry]:
+        audit = await audit_log(self._source.ports)
         for item in listed:
-            target = f"{item.tag}: {item.text}"
-            await management(self._source.ports).audit.change(caller, f"{verb} meter entry", target)
+            await audit.change(caller, f"{verb} meter entry", f"{item.tag}: {item.text}")
         return listed
 
     async def _store(self, listed: list[ListedEntry], changes: Mapping[str, MeterEntry | None]) -> Response:

@@ -6,6 +6,7 @@ the meter must also have been able to count that much, or the rise must at least
 
 from __future__ import annotations
 
+import asyncio
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import pairwise
@@ -14,7 +15,7 @@ from typing import Final
 from gateway.core.aggregates.meter import may_fall
 from gateway.core.consumption import Consumption, MeterReading
 from gateway.core.meter_entries import DatedEntry
-from gateway.features.consumption.building import Building, BuildingSource
+from gateway.features.consumption.building import Building, BuildingSource, Results
 from gateway.features.consumption.meters import Meter
 from gateway.features.consumption.periods import DAY_NS, day_bounds, local_time
 from gateway.features.consumption.texts import period_title, reading_text
@@ -23,6 +24,7 @@ from gateway.pipeline.journal.queries.entered_readings import last_digit, withou
 _AROUND_NS: Final = 62 * DAY_NS  # the readings that are compared, before and after an entry
 _PEAK_FACTOR: Final = 3  # a meter may count this much faster than on its busiest day
 _EXTRA_DIGIT: Final = 10  # multiplies a reading by at least this
+_EXPLAINED: Final = 5  # entries of one request
 _NEGATIVE: Final = "the reading is below 0"
 _BACKWARDS: Final = "the meter would have run backwards"
 _TOO_FAST: Final = "the meter would have counted much faster than before"
@@ -120,10 +122,13 @@ class KnownReadings:
             for time_ns, value in self._by_hand[start:end]
         )
 
-    def problem(self, entry: DatedEntry, building: Building) -> str | None:
-        """Return why an entry does not fit, with the readings and the day that would."""
-        if (cause := self._misfit(entry, entry.day_ns)) is None:
-            return None
+    def fits(self, entry: DatedEntry) -> bool:
+        """Return whether an entry fits on its own day."""
+        return self._misfit(entry, entry.day_ns) is None
+
+    def problem(self, entry: DatedEntry, building: Building) -> str:
+        """Return why an entry does not fit, with the readings and the day that would. It tries every day."""
+        cause = self._misfit(entry, entry.day_ns)
         meter, convert = self._meter, self._meter.converter()
         near = self.around(entry.day_ns, MeterReading(entry.start_ns, entry.reading))
         shown = " and ".join(
@@ -166,7 +171,7 @@ class KnownReadings:
 async def misfits(
     source: BuildingSource, building: Building, new: Sequence[tuple[Meter, DatedEntry]]
 ) -> list[tuple[int, str]]:
-    """Return the position of each new entry that does not fit, and the reason."""
+    """Return the position of each new entry that does not fit, and the reason for the first few."""
     times_ns, ids = [entry.day_ns for _, entry in new], {entry.id for _, entry in new}
     bounds_ns = day_bounds(
         min(times_ns) - _AROUND_NS, min(max(times_ns) + _AROUND_NS, building.now_ns), building.zone
@@ -175,11 +180,21 @@ async def misfits(
     hours_ns = [at_ns + DAY_NS // 24 * hour for at_ns in replaced_ns for hour in range(23)]
     meters = {meter.point.name: meter for meter, _ in new}
     periods = await source.read(building, [*meters.values()], sorted({*bounds_ns, *hours_ns}), without=ids)
+    return await asyncio.to_thread(_misfits_among, periods, building, new)
+
+
+def _misfits_among(
+    periods: Results, building: Building, new: Sequence[tuple[Meter, DatedEntry]]
+) -> list[tuple[int, str]]:
+    ids, meters = {entry.id for _, entry in new}, {meter.point.name: meter for meter, _ in new}
     entries = {
         name: [item for item in building.entries.get(name, ()) if item.id not in ids] for name in meters
     }
     for meter, entry in new:
         entries[meter.point.name] += [entry] * (entry.kind == "reading")
     known = {name: KnownReadings(meter, periods[name], entries[name]) for name, meter in meters.items()}
-    problems = (known[meter.point.name].problem(entry, building) for meter, entry in new)
-    return [(position, problem) for position, problem in enumerate(problems) if problem]
+    found: list[tuple[int, str]] = []
+    for position, (meter, entry) in enumerate(new):
+        if not (readings := known[meter.point.name]).fits(entry):
+            found.append((position, readings.problem(entry, building) if len(found) < _EXPLAINED else ""))
+    return found

@@ -20,6 +20,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.consumption.config import shipped_words
+from gateway.features.consumption.entry_checks import KnownReadings
 from gateway.features.consumption.model import NewEntry
 from gateway.features.consumption.readings_file import ROWS_MAX
 from gateway.pipeline.journal.columnar.policy import HistoryLimits
@@ -282,6 +283,15 @@ HEAD = "meter,day,reading\n"
 def test_a_table_with_a_wrong_row_adds_nothing(routes, content, message):
     assert message in json.loads(send(routes, content).body)["detail"]
     assert routes.book.stored() == {}
+
+
+def test_only_the_wrong_rows_that_are_shown_are_tried_on_other_days(routes, monkeypatch):
+    explained, problem = [], KnownReadings.problem
+    monkeypatch.setattr(KnownReadings, "problem", lambda *given: explained.append(1) or problem(*given))
+    table = HEAD + "".join(f"radio/water,2026-01-{day:02},{30 - day}\n" for day in range(5, 17))
+    *rows, summary = json.loads(send(routes, table).body)["detail"].splitlines()
+    assert [row.partition(":")[0] for row in rows] == [f"Row {number}" for number in range(2, 7)]
+    assert (summary.partition(".")[0], len(explained)) == ("Rows that do not fit: 12", 5)
 
 
 def sheets(routes, **query):
