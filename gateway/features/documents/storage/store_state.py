@@ -29,8 +29,10 @@ from gateway.features.documents.storage.repetitions import Repetitions
 from gateway.features.documents.storage.spool import Spool
 from gateway.features.documents.storage.unfinished import UnfinishedReplays
 from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.reader import READ_BYTES
 
 _RECENT_SEGMENTS: Final = 3  # read at each start, or more if they are small; the last one is newly created
+_FIRST_READ_BYTES: Final = 8192  # many callers want only one document
 
 
 class StoreState(msgspec.Struct, frozen=True, kw_only=True):
@@ -135,10 +137,11 @@ class StoreState(msgspec.Struct, frozen=True, kw_only=True):
             segment.after for segment in self.journal.segments(LANE) if segment.last_time_ns >= since_ns
         ]
         after = max(after, recent[0]) if recent else after
-        reader = self.journal.reader(LANE, after)
+        reader, size = self.journal.reader(LANE, after), _FIRST_READ_BYTES
         try:
             while not reader.is_at_end:
-                for record in reader.read():
+                for record in reader.read(size):
                     yield from_record(record)
+                    size = READ_BYTES
         finally:
             reader.close()

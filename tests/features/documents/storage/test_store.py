@@ -10,6 +10,7 @@ import pytest
 from gateway.core.errors import ConfigError, InvariantError, StorageError, StorageFull
 from gateway.features.documents.storage.levels import levels
 from gateway.features.documents.storage.store import Destination
+from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.reader import Reader
 from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import SMALL, Bench, deliver, message
@@ -60,6 +61,19 @@ def test_reader_misses_nothing_when_new_destination_combinations_appear() -> Non
     bench.put("3", "a")
     bench.put("4", "a", "c")
     assert deliver(bench, "a") == ["2", "3", "4"]
+
+
+def test_fetching_one_document_decodes_few_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = Bench(FaultyFileSystem())
+    for number in range(400):
+        bench.store.put(message(f"{number:0150}"), destinations=["lab"])
+    bench.store.journal.commit()
+    positions = [stored.position for stored in bench.store.documents()]
+    decoded, decode = [], codec.decode_batch
+    monkeypatch.setattr(codec, "decode_batch", lambda *given: decoded.append(1) or decode(*given))
+    assert next(bench.store.documents(after=positions[99])).position == positions[100]
+    assert len(decoded) < 50
+    assert [stored.position for stored in bench.store.documents(after=positions[99])] == positions[100:]
 
 
 def test_document_and_its_metadata_are_read_back_unchanged() -> None:
