@@ -66,12 +66,7 @@ maps:
     when: "Any import guesses the code page of a file that is not Unicode. With few words outside ASCII, the guess can be wrong, and names and units are garbled: `Velocità` becomes `Velocitą`."
     remedy: "Check the guess that the import names. Correct it with [`--encoding`](commissioning-tables.md#csv-files), or save the file as UTF-8."
   import from other programs; everything omitted is reported with its location: {status: done, proof: [tests/drivers/modbus/tools/test_importing.py, tests/drivers/modbus/tools/test_importing_tables.py, tests/drivers/modbus/tools/test_importing_homeassistant.py]}
-  an edit of a stopped gateway that changes the use of a tag in `KW` or `Amps`:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the files of a stopped gateway give a scale, alarm, bridge or server to a tag whose unit is spelt like `KW`, its CT ratio no longer applies after the start. An alarm names the tag. If they remove the last of these, the ratio applies, with only a warning in the log. A form or reload rejects both edits."
-    remedy: "Write the unit as `kW`, or set the tag's `primary`."
+  an edit of a stopped gateway that changes the use of a tag in `KW` or `Amps`: {status: done, how: "the tag stays as it was, and health warns until it has `primary`", proof: [tests/change/test_ratio_changes.py::test_an_edit_never_rescales_a_tag_as_a_side_effect]}
   maps tested with real devices:
     status: todo
     kind: missing-test

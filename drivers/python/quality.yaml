@@ -23,12 +23,7 @@ decoders:
     risk: lost
     when: "If an MQTT decoder cannot keep up, and 10,000 messages or 16 MB wait, all messages of its link wait at the broker, which may drop some. The link warns after 10 s. Each device whose message times out also delays the others of its decoder by 5 s, once."
     remedy: "Give the decoder its own link."
-  waiting messages follow a renamed link:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "MQTT messages that wait for a decoder are saved under the name of their link. After the link is renamed, they are not read, and nothing says so."
-    remedy: "Rename the link while `gateway_mqtt_undecoded_bytes` is 0. Its old name brings the messages back."
+  waiting messages follow a renamed link: {status: done, proof: [tests/system/reloads/test_renamed_link.py]}
 
 steps:
   results, retries, drops and dead letters: {status: done, proof: [tests/features/documents/editing/test_python_steps.py]}

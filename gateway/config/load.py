@@ -7,7 +7,8 @@ human-readable lines.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container, Iterable
+from collections import abc
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -87,14 +88,18 @@ def load(
     before: Site | None = None,
     awaits_devices: bool = False,
     may_stop: MayStop = no_connection,
+    ratios: abc.Mapping[str, bool] | None = None,
 ) -> Site:
     """Load the configuration from a file or from DIR/gateway.yaml. Raise `ConfigErrors` listing all errors.
 
     Parts that are unchanged since the previous configuration `before` are not parsed or validated again.
     With `awaits_devices`, references may match no tag, as for devices that are still to be discovered.
     `may_stop` selects the links and uplinks that an unusable file stops, instead of being an error.
+    `ratios` is as `Holds.ratios`.
     """
-    report = check(path, kinds, before=before, awaits_devices=awaits_devices, may_stop=may_stop)
+    report = check(
+        path, kinds, before=before, awaits_devices=awaits_devices, may_stop=may_stop, ratios=ratios
+    )
     if report.site is None:
         raise ConfigErrors(report.errors, report.warnings)
     for line in () if kinds.tried or kinds.instead or awaits_devices else report.left_out:
@@ -109,22 +114,23 @@ def check(
     before: Site | None = None,
     awaits_devices: bool = False,
     may_stop: MayStop = no_connection,
+    ratios: abc.Mapping[str, bool] | None = None,
 ) -> Report:
     """Validate a configuration and report all errors and warnings. Never raises for invalid content.
 
     The options are as for `load`.
     """
     attempt = partial(_check, path, kinds, before, awaits_devices=awaits_devices, may_stop=may_stop)
-    report = attempt(())
+    report = attempt(held := dict(ratios or {}))
     controlling = () if report.site is None else controlling_respelled(report.site)
-    return attempt(controlling) if controlling else report
+    return attempt(dict.fromkeys(controlling, False) | held) if controlling else report
 
 
 def _check(
     path: Path,
     kinds: Kinds,
     before: Site | None,
-    controlling: Container[str],
+    ratios: abc.Mapping[str, bool],
     *,
     awaits_devices: bool,
     may_stop: MayStop,
@@ -154,7 +160,7 @@ def _check(
     patterns.add_to(root)
     discovered = DiscoveredTags(state, kinds, sources)
     discovered.add_to(root, collector)
-    site = _assemble(file, root, kinds, maps, discovered, patterns, collector, sources, before, controlling)
+    site = _assemble(file, root, kinds, maps, discovered, patterns, collector, sources, before, ratios)
     errors = _errors(collector, sources, kinds)
     return Report(
         errors,
@@ -194,7 +200,7 @@ def _assemble(
     collector: Collector,
     sources: Sources,
     before: Site | None,
-    controlling: Container[str],
+    ratios: abc.Mapping[str, bool],
 ) -> Site | ValidExposures:
     _version(root, collector)
     gateway = read_section(GatewaySection, "gateway", root, collector)
@@ -226,7 +232,7 @@ def _assemble(
         known=known_devices,
         discovered=discovered,
         patterns=patterns,
-        controlling=controlling,
+        ratios=ratios,
     )
     specs = devices.build()
     leave_out_calculated(specs, devices.declared_tags(links.left_out), collector)

@@ -40,7 +40,7 @@ def owners(core: Core, ports: Ports, holds: Holds) -> Iterator[tuple[str, Owner]
     yield "served values", served_value_consequences
     yield "bridges", partial(bridge_consequences, holds.bridges)
     yield "devices", device_consequences
-    yield "CT ratios", ratio_consequences
+    yield "CT ratios", partial(ratio_consequences, holds.ratios)
     yield "backlogs", partial(backlog_consequences, core.deliveries)
     yield "history", partial(history_consequences, ports.host(Journal))
     yield "retained topics", retained_consequences

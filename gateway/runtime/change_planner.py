@@ -29,7 +29,8 @@ from gateway.pipeline.plan.changes.change_facts import describe
 from gateway.pipeline.plan.changes.changed_addresses import address_consequences
 from gateway.pipeline.plan.changes.changed_names import name_consequences, removal_of
 from gateway.pipeline.plan.changes.holds import Holds, read_holds
-from gateway.pipeline.plan.changes.returning_writes import returning_writes, write_consequences
+from gateway.pipeline.plan.changes.ratio_changes import held_consequences
+from gateway.pipeline.plan.changes.returning_writes import moved_writes, returning_writes, write_consequences
 from gateway.pipeline.plan.changes.reused_names import answers_to, reuses_in
 from gateway.pipeline.plan.changes.topic_changes import topic_consequences
 from gateway.pipeline.plan.compiled import CompiledSite
@@ -66,20 +67,22 @@ class ChangePlanner(MonitoredPart):
         self._as_written = b""  # the description at the start, if `before_start` needed it
         self._holds = Holds()
         self.returning_writes: list[str] = []  # the tags to inhibit, after `before_start` or `prepare`
+        self.link_successors: dict[str, str] = {}  # likewise
         self._probation: Final = probation
         probation.on_end(self._forget_rollbacks)
 
     @property
     def has_findings(self) -> bool:
         """Whether anything is held back."""
-        return bool(self._holds.origins.reused or self._holds.bridges)
+        return bool(self._holds.origins.reused or self._holds.bridges or self._holds.ratios)
 
     def health(self) -> ServiceHealth:
-        """Warn of reused names and stopped bridges until the change is undone or completed."""
+        """Warn of what is held back until the change is undone or completed."""
         origins = self._holds.origins
         entries = [
             *origins.consequences(origins.reused, origins.reuses()),
             *stopped_consequences(self._holds.bridges),
+            *held_consequences(self._holds.ratios),
         ]
         warnings = [f"{entry.subject}: {one_line(entry)}" for entry in entries]
         return ServiceHealth(warnings=tuple(warnings), names_itself=True)
@@ -97,7 +100,7 @@ class ChangePlanner(MonitoredPart):
         """Return the plan of a reload to the configuration `version`, and the holds for `set_active`."""
         await self.start()
         before, is_trial = self._holds, self._probation.is_active
-        plan, holds, self.returning_writes = await self._plan(
+        plan, holds, self.returning_writes, self.link_successors = await self._plan(
             self._active, new, before, is_start=False, is_rollback=is_rollback
         )
         return plan, before.followed_by(holds, version, is_trial=is_trial, may_be_rollback=is_rollback)
@@ -115,13 +118,18 @@ class ChangePlanner(MonitoredPart):
             is_rollback |= bool(before.earlier) and not is_trial  # the last run ended on probation
             if before.site_version == version:
                 self._holds = before if is_trial else msgspec.structs.replace(before, earlier=())
-                self._as_written = describe(compiled) if before.origins.reused else b""
+                self._as_written = describe(compiled) if before.origins.reused or before.ratios else b""
             elif stored:
                 self._as_written, holds = describe(compiled), before
                 change = Change(unpack(stored), unpack(self._as_written), is_start=True)
                 with _reporting_failure(_HOLDS, []):
+                    self.link_successors = change.succession.links_by_devices()
                     if is_rollback or is_restored:
                         self.returning_writes = returning_writes(change, before.detached)
+                    if is_restored:
+                        self.returning_writes = sorted(
+                            moved_writes(change.succession).union(self.returning_writes)
+                        )
                     holds = before.after(change, _substituted(_stored_overrides(overrides)))
                 self._holds = before.followed_by(holds, version, is_trial=is_trial, may_be_rollback=True)
             if restored:
@@ -140,7 +148,7 @@ class ChangePlanner(MonitoredPart):
             try:
                 self._stored, before = await self._worker.run(self._read)
                 if self._stored and not self._stored.startswith(active):
-                    plan, _, _ = await self._plan(self._stored, active, before, is_start=True)
+                    plan, *_ = await self._plan(self._stored, active, before, is_start=True)
             except (StorageError, ValueError, msgspec.MsgspecError) as error:
                 facts = {"file": str(self._file.path), "reason": str(error)}
                 _log.warning("cannot compare the configuration with that of the previous run", extra=facts)
@@ -170,8 +178,8 @@ class ChangePlanner(MonitoredPart):
 
     async def _plan(
         self, old: bytes, new: bytes, before: Holds, *, is_start: bool, is_rollback: bool = False
-    ) -> tuple[Plan, Holds, list[str]]:
-        """Return the plan, the holds after the change, and the tags to inhibit."""
+    ) -> tuple[Plan, Holds, list[str], dict[str, str]]:
+        """Return the plan, the holds after the change, the tags to inhibit, and the links' successors."""
         from gateway.runtime.change_owners import IN_THREAD, owners  # most runs see no change
 
         holds, ambiguous, returning = before, dict[str, str](), list[str]()
@@ -199,7 +207,8 @@ class ChangePlanner(MonitoredPart):
                 with _reporting_failure(feature.name, entries):
                     async with asyncio.timeout(FEATURE_TIMEOUT_S):
                         entries += await self._ask(feature, change)
-        return tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact))), holds, returning
+        plan = tuple(sorted(entries, key=lambda entry: _ORDER.index(entry.impact)))
+        return plan, holds, returning, change.succession.links_by_devices()
 
     async def _ask(self, feature: InstalledFeature, change: Change) -> list[Consequence]:
         declared, entries = feature.declared, []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Mapping
 from functools import partial
 from pathlib import Path
@@ -16,6 +17,7 @@ from gateway.config.referenced_files import MayStop, any_connection, no_connecti
 from gateway.config.resolve.provisional_uids import with_provisional_uids
 from gateway.config.site import Site
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.plan.changes.holds import Holds
 from gateway.pipeline.plan.compiled import CompiledSite, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.trial.config_dry_run import ConfigDryRunResult, RunningSite, dry_run_config
@@ -23,7 +25,11 @@ from gateway.pipeline.plan.trial.trial_apart import TAGS_MIN, dry_run_in_subproc
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.connections.links import Links
 
+_log = logging.getLogger("gateway.config")
+
 TAG_BYTES: Final = 100  # approximate size of a tag in a file
+
+_NO_HOLDS: Final = Holds()
 
 
 class ActiveConfiguration:
@@ -61,19 +67,19 @@ class ConfigLoader:
         self,
         tried: Mapping[str, bytes] | None = None,
         *,
-        reused: Collection[str] = (),
+        holds: Holds = _NO_HOLDS,
         may_stop: MayStop = no_connection,
     ) -> CompiledSite:
         """Load and compile the files on disk. Safe in a thread: only a reload changes the state it reads.
 
-        `tried` is as `Kinds.tried`. The identities in `reused` are replaced with provisional ones. `may_stop`
+        `tried` is as `Kinds.tried`. The reused identities and the ratios of `holds` are applied. `may_stop`
         is as for `gateway.config.load.load`.
         """
         available = kinds(state=self._state, tried=tried)
-        site = load(self._path, available, before=self._active.site, may_stop=may_stop)
-        return self._compile(site, reused)
+        site = load(self._path, available, before=self._active.site, may_stop=may_stop, ratios=holds.ratios)
+        return self._compile(site, holds.origins.reused)
 
-    def load_unasked(self, *, reused: Collection[str] = ()) -> CompiledSite:
+    def load_unasked(self, *, holds: Holds = _NO_HOLDS) -> CompiledSite:
         """Like `load`, for a reload that nobody has requested. Stopped connections may stay stopped.
 
         An unusable file of a running connection does not keep a repaired one from starting.
@@ -81,14 +87,22 @@ class ConfigLoader:
         active = self._active.compiled
         may_stop = active.keeping_stopped()
         try:
-            return self.load(reused=reused, may_stop=may_stop)
+            return self.load(holds=holds, may_stop=may_stop)
         except ConfigErrors:
             if not active.stopped:
                 raise
-            site = load(self._path, kinds(state=self._state), before=active.site, may_stop=any_connection)
+            site = load(
+                self._path,
+                kinds(state=self._state),
+                before=active.site,
+                may_stop=any_connection,
+                ratios=holds.ratios,
+            )
             if active.is_edited() or site.version != active.site.version:
                 raise
-        return self._compile(msgspec.structs.replace(site, may_stop=may_stop), reused, kept=active)
+        return self._compile(
+            msgspec.structs.replace(site, may_stop=may_stop), holds.origins.reused, kept=active
+        )
 
     def _compile(self, site: Site, reused: Collection[str], kept: CompiledSite | None = None) -> CompiledSite:
         site = site.beside(self._active.site)
@@ -140,3 +154,12 @@ class ConfigLoader:
             )
         )
         return tried.relative_to(config_dir)
+
+
+def with_held_ratios(site: Site, path: Path, state: Path, ratios: Mapping[str, bool]) -> Site:
+    """Load the site of a start again with `Holds.ratios`. If that fails, it starts as it is written."""
+    try:
+        return load(path, kinds(state=state), before=site, may_stop=site.may_stop, ratios=ratios)
+    except ConfigErrors as error:  # such as a new `scale` that is the ratio; the tag then has an alarm
+        _log.error("cannot keep the CT ratio of edited tags", extra={"reason": str(error)})
+        return site

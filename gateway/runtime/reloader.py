@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -24,6 +24,7 @@ from gateway.core.service import ResumesAfterReload
 from gateway.disk.unsaved_files import current_unsaved_files
 from gateway.pipeline.plan.changes.bridge_changes import with_stopped_routes
 from gateway.pipeline.plan.changes.changed_addresses import KEPT_PATHS
+from gateway.pipeline.plan.changes.holds import Holds
 from gateway.pipeline.plan.changes.returning_writes import WHY_INHIBITED
 from gateway.pipeline.plan.compiled import CompiledSite, have_same_uplinks, is_unchanged_on_disk
 from gateway.pipeline.plan.trial.config_dry_run import sections_needing_restart, start_settings
@@ -177,8 +178,8 @@ class Reloader:
         if not is_rollback and (reasons := rejection_reasons(plan)):
             self._reject(reasons)
             return
-        if holds.origins.reused:
-            if (compiled := await self._load(holds.origins.reused)) is None:
+        if holds.origins.reused or holds.ratios:
+            if (compiled := await self._load(holds)) is None:
                 return
             if served_version(compiled.site) != new_version:  # edited since the plan was made
                 self.request()
@@ -206,6 +207,7 @@ class Reloader:
         self._apply(compiled)  # … to the hub's new connections
         # stored before the outline, so that a start after a power cut finds one or repeats the other
         await self._core.overrides.inhibit(self._planner.returning_writes, WHY_INHIBITED)
+        await self._core.links.move_files(self._planner.link_successors)
         self._planner.set_active(description, holds)
         self._core.links.start(
             self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
@@ -241,13 +243,14 @@ class Reloader:
         await self._core.links.finish_commands(compiled, self._core.busy_devices, switches.wait)
         await switches.wait()  # those on other links that have started meanwhile
 
-    async def _load(self, reused: Collection[str] = ()) -> CompiledSite | None:
+    async def _load(self, holds: Holds | None = None) -> CompiledSite | None:
         """Compile the files, which takes seconds with many tags, or reject them."""
+        holds = holds or Holds()
         if self._probation.is_change_rolling_back:  # as at a start: the rejected change must not stay active
-            load = partial(self._loader.load, reused=reused, may_stop=any_connection)
+            load = partial(self._loader.load, holds=holds, may_stop=any_connection)
         else:
             load = partial(
-                self._loader.load if self.repeats_discovery else self._loader.load_unasked, reused=reused
+                self._loader.load if self.repeats_discovery else self._loader.load_unasked, holds=holds
             )
         try:
             return await self._worker.run(load)

@@ -61,7 +61,7 @@ from gateway.runtime import file_monitor, orphaned_backlog
 from gateway.runtime.change_planner import ChangePlanner
 from gateway.runtime.changes import Changes
 from gateway.runtime.clock_upgrade import ClockUpgrade
-from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
+from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader, with_held_ratios
 from gateway.runtime.connections.uplinks import Uplinks
 from gateway.runtime.core import Core
 from gateway.runtime.discovery.discovered_devices import DiscoveredDevicesWriter, DiscoveryPorts
@@ -221,6 +221,8 @@ class Gateway:
         holds = self._planner.before_start(
             compiled, overrides, is_rollback=self._probation.starts_with_rollback
         )
+        if holds.ratios:
+            compiled = compile_site(site := with_held_ratios(site, self._config, self._state, holds.ratios))
         if holds.origins.reused:
             compiled = compile_site(with_provisional_uids(site, holds.origins.reused))
         for connection, stopped in compiled.stopped.items():
@@ -272,6 +274,7 @@ class Gateway:
         if self._startup is not None and self._startup.trial is not None:
             self._changes.transaction.expect(self._startup.trial)
         await self._core.overrides.inhibit(self._planner.returning_writes, WHY_INHIBITED)
+        await self._core.links.move_files(self._planner.link_successors)
         await self.services.start(self.compiled, outlives_links=True)
         self.links.find_alarms_with(partial(self._ports.service, ActiveFaults))
         self.links.start(self.hub, self._ports.service(ReportedAlarms))

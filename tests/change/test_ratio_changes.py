@@ -13,6 +13,7 @@ from tests.change.write_rig import A, B, play, plc, text
 SERVER = {"links": {"scada": {"driver": "modbus", "role": "server", "listen": "127.0.0.1:5020"}}}
 SERVED = {"meter/power": {"at": "hr:0", "type": "float32"}}
 TWICE = {"twice": {"expr": "2 * meter/power"}, "again": {"expr": "twice + 0"}}
+OTHER_EDIT = "journal: {history: {keep: 7d}}\n"
 USERS = {
     "scale": ({"scale": 1.0}, {}, {}),
     "expr": ({"expr": "value"}, {}, {}),
@@ -74,17 +75,24 @@ def test_another_spelling_that_is_in_use_waits_for_a_choice(tmp_path, user):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize("user", ["alarm", "server"])
+@pytest.mark.parametrize("user", ["scale", "alarm", "server"])
 def test_an_edit_never_rescales_a_tag_as_a_side_effect(tmp_path, user):
     async def story(site):
         plain, used = site_text(), site_text(*USERS[user])
+        power, *rest = USERS[user]
         await site.begin(plain)
         for edit, stays in ((used, 280), (plain, 7)):
             site.configure(edit)
             assert ["meter/power" in reason for reason in await site.reload()] == [True]
             await asyncio.sleep(5)
             assert await value(site, "meter/power") == stays
-            await site.change(edit, "restart")
+            for step, how in ((edit, "restart"), (edit, "restart"), (edit + OTHER_EDIT, "reload")):
+                await site.change(step, how)
+                assert await value(site, "meter/power") == stays
+                assert any("meter/power" in line for line in await open_choices(site))
+            await site.change(site_text(power | {"primary": True}, *rest))
+            assert (await value(site, "meter/power"), await open_choices(site)) == (7, [])
+            await site.change(edit)
 
     play(tmp_path, story)
 

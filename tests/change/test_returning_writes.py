@@ -214,3 +214,39 @@ def test_a_restore_names_the_tags_of_a_backup_that_does_not_describe_its_writes(
         assert any("back: a/sp. " in warning for warning in result.warnings)
 
     play(tmp_path, story)
+
+
+def _pair(first, second):
+    tags = {"sp": plc(A, at=first)["tags"]["sp"], "other": plc(A, at=second)["tags"]["sp"]}
+    return {"a": plc(A) | {"tags": tags}}
+
+
+@pytest.mark.parametrize(
+    ("saved", "corrected", "expected"),
+    [
+        ({"a": plc(A)}, {"a": plc(A, at="hr:1")}, ["a/sp"]),
+        ({"a": plc(A)}, {"a": plc(A) | {"unit": 2}}, ["a/sp"]),
+        ({"a": plc(A)}, {"a": plc(B)}, ["a/sp"]),
+        (_pair("hr:0", "hr:1"), _pair("hr:1", "hr:0"), ["a/other", "a/sp"]),
+        ({"a": plc(A)}, {"c": plc(A)}, []),
+    ],
+    ids=["register", "unit", "host", "swapped", "renamed"],
+)
+def test_a_restore_that_brings_back_an_earlier_address(tmp_path, saved, corrected, expected):
+    async def story(site):
+        await site.begin(text(saved))
+        await site.stop()
+        save(tmp_path / "backup", config=site.config, state=site.state, with_secrets=True, version="1")
+        site.configure(text(corrected))
+        await site.start()
+        await asyncio.sleep(5)
+        assert await inhibited(site) == []
+        await site.stop()
+        result = restore(tmp_path / "backup", config=site.config, state=site.state, force=True)
+        await site.start()
+        await asyncio.sleep(5)
+        await write(site)
+        assert (sorted(await inhibited(site)), site.written) == (expected, [] if expected else [(A, 5)])
+        assert any("a/sp" in warning for warning in result.warnings) == bool(expected)
+
+    play(tmp_path, story)

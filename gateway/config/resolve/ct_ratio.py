@@ -31,13 +31,14 @@ def with_ct_ratio(
     ratio: Node,
     *,
     is_secondary: bool,
-    is_controlling: Callable[[str], bool],
+    is_multiplied: Callable[[str], bool | None],
     own_files: Container[str],
     report: Callable[[ErrorEntry], None],
 ) -> tuple[Mapping, RatioTags]:
     """Return the tags with their currents, powers and energies multiplied by a valid ratio, and their names.
 
     A `range` from a map describes the meter's own values, and is multiplied too. One in `own_files` stays.
+    `is_multiplied` decides about a tag in another spelling. With None, the tag's own keys do.
     """
     factor, result, names = to_python(ratio), without(tags), RatioTags([], [], [])
     shipped = () if is_secondary else installed_maps()
@@ -48,7 +49,8 @@ def with_ct_ratio(
             continue
         name, scale, expr = str(key), keys.get("scale"), keys.get("expr")
         if keys.get("primary") is None and not _is_standard(_unit(keys)):
-            if scale is not None or expr is not None or is_controlling(name):
+            decided = is_multiplied(name)
+            if not (scale is None and expr is None if decided is None else decided):
                 names.undecided.append(name)
                 continue
             names.respelled.append(name)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterable, Iterator
+from collections import abc
+from collections.abc import Iterable, Iterator
 from collections.abc import Mapping as MappingOf
 from functools import cache, partial
 from typing import Any, Final
@@ -66,13 +67,13 @@ class Devices:
         known: DeviceCache,
         discovered: DiscoveredTags,
         patterns: DevicePatterns,
-        controlling: Container[str],
+        ratios: abc.Mapping[str, bool],
     ) -> None:
         """`attributes` and `time_zone` are those of the site. Durations in tags are added to `scans`.
 
-        `controlling` is the result of `ct_ratio.controlling_respelled`.
+        `ratios` says for some tags with an unusually spelt unit whether the CT ratio multiplies them.
         """
-        self._controlling = controlling
+        self._ratios = ratios
         self._time_zone = time_zone
         self._site_attributes = attributes
         self._known = known
@@ -274,7 +275,7 @@ class Devices:
             tags,
             factor,
             is_secondary=model.has_secondary_values(),
-            is_controlling=lambda tag: f"{name}/{tag}" in self._controlling,
+            is_multiplied=lambda tag: self._ratios.get(f"{name}/{tag}"),
             own_files={position.file, factor.place.file},
             report=partial(self._errors.add, device=name),
         )

@@ -131,6 +131,11 @@ class Succession:
         moved = match(left, [IdentityEntry(name, address=at) for name, at in free.items()])
         return pairs | {old: new for old, new in moved.items() if self.is_same_field_point(old, new)}
 
+    def links_by_devices(self) -> dict[str, str]:
+        """Return `links`, and those that only their devices identify, such as the links to one broker."""
+        old, new = self.old.devices, self.new.devices
+        return {old[name].link: new[now].link for name, now in self.devices.items()} | self.links
+
     def is_lost(self, identity: str) -> bool:
         """Return whether a device or tag has this identity in the old outline, and none in the new one."""
         device, slash, tag = identity.partition("/")

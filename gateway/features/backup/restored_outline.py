@@ -16,11 +16,17 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import OUTLINE
 from gateway.features.backup.layout import STATE
 from gateway.pipeline.plan.changes.holds import read_holds
-from gateway.pipeline.plan.changes.returning_writes import WriteFacts, returning_writes, write_consequences
+from gateway.pipeline.plan.changes.returning_writes import (
+    WriteFacts,
+    moved_writes,
+    returning_writes,
+    write_consequences,
+)
 
 OUTLINE_MEMBER: Final = f"{STATE}/{OUTLINE}"
 _UNNAMED: Final = (
-    "a `write` that the backup brings back is inhibited: after the start, `gateway release` lists such tags"
+    "a tag whose `write` or address the backup brings back is inhibited: after the start, `gateway release` "
+    "lists such tags"
 )
 
 
@@ -41,7 +47,9 @@ def attach_restored_outline(member: bytes, state: Path, writes: WriteFacts | Non
         change = Change(unpack(local), unpack(saved)) if saved else None
         if change is None or not (writes or change.new(WriteFacts)):
             return [_UNNAMED]
-        names = returning_writes(change, holds.detached, writes)
+        names = sorted(
+            moved_writes(change.succession).union(returning_writes(change, holds.detached, writes))
+        )
     except (StorageError, ValueError, msgspec.MsgspecError) as error:
         risks = (
             "bridges that were stopped at the time of the backup may start, and a removed `write` may return"

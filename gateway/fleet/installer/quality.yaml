@@ -59,13 +59,7 @@ rolling back a change:
     remedy: "Remove tags in a change of its own. Keep a [history](../operate/history.md) of all tags."
   access that the change itself revoked: {status: done, proof: [tests/api/callers/test_rollback.py, tests/fleet/installer/test_convergence.py::test_rollback_keeps_callers_withdrawn_and_restores_other_secrets]}
   a write that a rollback or a restore brings back is inhibited and named: {status: done, proof: [tests/change/test_returning_writes.py]}
-  a write whose earlier address a restore brings back is inhibited:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the address of a writable tag was corrected after a backup, a restore brings back the earlier address without an inhibit or a warning, and commands write to it."
-    remedy: "After a restore, check the addresses of writable tags before you send commands."
-    why: "only a removed `write` or a removed tag counts as returning"
+  a write whose earlier address a restore brings back is inhibited: {status: done, proof: [tests/change/test_returning_writes.py::test_a_restore_that_brings_back_an_earlier_address]}
   every write that returns is inhibited:
     status: exempt
     risk: write

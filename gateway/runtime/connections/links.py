@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.environment import current_environment
 from gateway.aio.tasks.supervisor import Supervisor
 from gateway.aio.transport.error_text import explain
 from gateway.config.plugins.packages import describe_missing
@@ -58,6 +59,7 @@ from gateway.runtime.connections.failed_driver import (
     FailedDriver,
     StoppedDriver,
 )
+from gateway.runtime.connections.link_files import move_link_files
 from gateway.runtime.connections.link_gap import put_gap
 from gateway.runtime.connections.link_monitor import LinkMonitor
 from gateway.runtime.connections.resume_positions import PositionStore
@@ -199,6 +201,14 @@ class Links(LinkMonitor):
         driver: object = self.driver_of(device)
         if isinstance(driver, ValueHoldingDriver):
             driver.skip_tags(device, addresses)
+
+    async def move_files(self, successors: Mapping[str, str]) -> None:
+        """Give renamed links the files of their earlier names. Called before `start`."""
+        running = self._running.keys()
+        if renamed := {
+            old: new for old, new in successors.items() if old != new and running.isdisjoint((old, new))
+        }:
+            await asyncio.to_thread(move_link_files, current_environment().filesystem, self._state, renamed)
 
     def start(self, sink: Sink, alarms: ReportedAlarms | None = None) -> None:
         """Start the links that are not running yet, and update those whose devices changed.

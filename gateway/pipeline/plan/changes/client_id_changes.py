@@ -62,12 +62,7 @@ def client_id_consequences(change: Change) -> Iterator[Consequence]:
     old, new = change.old(ClientIds), change.new(ClientIds)
     if old is None or new is None or old == new:
         return
-    succession = change.succession
-    # The address does not tell apart the links to one broker, but their devices do.
-    successors = {
-        succession.old.devices[before].link: succession.new.devices[after].link
-        for before, after in succession.devices.items()
-    } | succession.links
+    successors = change.succession.links_by_devices()
     links = [(client, new.links.get(successors.get(name, name))) for name, client in old.links.items()]
     uplinks = [(client, new.uplinks.get(identity)) for identity, client in old.uplinks.items()]
     for summary, items, remedy in (

@@ -12,6 +12,7 @@ from gateway.change.packed import appended_to, unpack
 from gateway.core.changes.change_plan import Change
 from gateway.core.changes.outline import Succession
 from gateway.pipeline.plan.changes.bridge_changes import StoppedBridge, bridges_to_stop
+from gateway.pipeline.plan.changes.ratio_changes import held_ratios
 from gateway.pipeline.plan.changes.reused_names import Origins, origins_after
 
 _ROLLBACK_STEPS: Final = 8
@@ -19,11 +20,12 @@ _DETACHED_MAX: Final = 2000
 
 
 class Holds(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The reused names and stopped bridges of one configuration. This is a stored format."""
+    """The reused names, stopped bridges and kept CT ratios of one configuration. This is a stored format."""
 
     site_version: str = ""
     origins: Origins = msgspec.field(default_factory=Origins)
     bridges: dict[str, StoppedBridge] = {}  # by target
+    ratios: dict[str, bool] = {}  # whether the CT ratio keeps multiplying a tag, in spite of the files
     earlier: tuple[Holds, ...] = ()  # of the configurations to which a rollback can return, newest first
     restored: bytes = b""  # the outline file of a restored backup, until the next start
     is_restored: bool = False  # likewise; a backup may lack the outline
@@ -34,6 +36,7 @@ class Holds(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return Holds(
             origins=origins_after(self.origins, change, substituted),
             bridges=bridges_to_stop(self.bridges, change),
+            ratios=held_ratios(self.ratios, change),
             detached=tuple(dict.fromkeys((*self.detached, *_detached(change.succession))))[-_DETACHED_MAX:],
         )
 

@@ -5,7 +5,7 @@ An edit must not rescale a tag as a side effect, which happens when it becomes u
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
 
@@ -43,19 +43,36 @@ def ratio_facts(site: Site) -> RatioFacts | None:
     return RatioFacts(devices, unstated) if devices else None
 
 
-def ratio_consequences(change: Change) -> Iterator[Consequence]:
+def held_ratios(held: Mapping[str, bool], change: Change) -> dict[str, bool]:
+    """Return the tags that the new files would rescale as a side effect, and whether they were multiplied.
+
+    `held` is the result of the previous change.
+    """
+    old, new = change.old(RatioFacts) or RatioFacts({}), change.new(RatioFacts) or RatioFacts({})
+    successors = (
+        (change.succession.tags.get(name, ""), was) for name, was in {**old.unstated, **held}.items()
+    )
+    return {name: was for name, was in successors if new.unstated.get(name, was) != was}
+
+
+def held_consequences(held: Collection[str], impact: Impact = Impact.WARNING) -> list[Consequence]:
+    """Return the entry about the result of `held_ratios`, unless that is empty."""
+    entry = Consequence(
+        subject="CT ratios",
+        impact=impact,
+        summary="This edit would change whether the CT ratio multiplies these tags, because their unit has "
+        "an unusual spelling. They stay as they were.",
+        items=tuple(held),
+        remedy="In each tag, switch `primary` off to multiply it, or on to leave it.",
+    )
+    return [entry] if held else []
+
+
+def ratio_consequences(held: Mapping[str, bool], change: Change) -> Iterator[Consequence]:
     """Yield both lists for the devices whose ratio or tags change, and block an unintended rescaling."""
     old, new = change.old(RatioFacts) or RatioFacts({}), change.new(RatioFacts) or RatioFacts({})
-    successors = ((change.succession.tags.get(name, ""), was) for name, was in old.unstated.items())
-    if flipped := [name for name, was in successors if new.unstated.get(name, was) != was]:
-        yield Consequence(
-            subject="CT ratios",
-            impact=Impact.WARNING if change.is_start else Impact.BLOCKED,
-            summary="This edit changes whether the CT ratio multiplies these tags, because their unit has an "
-            "unusual spelling.",
-            items=tuple(flipped),
-            remedy="In each tag, switch `primary` off to multiply it, or on to leave it.",
-        )
+    flipped = held_ratios(held, change).keys() - {change.succession.tags.get(name) for name in held}
+    yield from held_consequences(sorted(flipped), Impact.WARNING if change.is_start else Impact.BLOCKED)
     before = {change.succession.devices.get(name): ratio for name, ratio in old.devices.items()}
     changed = {name: ratio for name, ratio in new.devices.items() if before.get(name) != ratio}
     multiplied = [

@@ -1,4 +1,4 @@
-"""Finds the tags that become writable again through a rollback or a restore."""
+"""Finds the tags whose `write`, or whose address for writes, a rollback or a restore brings back."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ import msgspec
 
 from gateway.config.site import Site
 from gateway.core.changes.change_plan import Change, Consequence, Impact
+from gateway.core.changes.outline import Outline, Succession
 
-WHY_INHIBITED: Final = "a rollback or restore has brought its `write` back"
+WHY_INHIBITED: Final = "a rollback or restore has brought its `write` or its address back"
 
 
 class WriteFacts(msgspec.Struct, frozen=True):
@@ -49,11 +50,38 @@ def returning_writes(change: Change, detached: Collection[str], new: WriteFacts 
             old is not None and old.served.get(before, 0) < new.served.get(name, 0)
         )
 
-    devices = succession.new.devices.items()
-    writable = {
-        f"{name}/{tag}" for name, device in devices for tag, item in device.tags.items() if item.is_writable
+    return sorted(filter(was_withdrawn, _writable(succession.new).difference(new.exempt)))
+
+
+def moved_writes(succession: Succession) -> set[str]:
+    """Return the writable tags that get another address, or the name of a tag at another address.
+
+    A restore inhibits them, also for bridges. A rollback does not: its addresses were in use a moment ago.
+    """
+    old, new = succession.old, succession.new
+    predecessors = {now: name for name, now in succession.tags.items()}
+    old_peers, new_peers = ({link.name: link.address for link in side.links} for side in (old, new))
+
+    def has_moved(before: str, name: str) -> bool:
+        if (tag := old.tag(before)) is None or not tag.address:
+            return False
+        old_link, new_link = (
+            old.devices[before.partition("/")[0]].link,
+            new.devices[name.partition("/")[0]].link,
+        )
+        is_same_peer = old_peers.get(old_link) == new_peers.get(new_link)
+        return not (is_same_peer and succession.is_same_field_point(before, name))
+
+    return {
+        name
+        for name in _writable(new)
+        if has_moved(name, name) or has_moved(predecessors.get(name, ""), name)
     }
-    return sorted(filter(was_withdrawn, writable.difference(new.exempt)))
+
+
+def _writable(outline: Outline) -> set[str]:
+    devices = outline.devices.items()
+    return {f"{name}/{tag}" for name, it in devices for tag, item in it.tags.items() if item.is_writable}
 
 
 def write_consequences(names: Sequence[str]) -> list[Consequence]:
@@ -61,7 +89,8 @@ def write_consequences(names: Sequence[str]) -> list[Consequence]:
     entry = Consequence(
         subject="writes",
         impact=Impact.WARNING,
-        summary="These tags return inhibited, because a rollback or restore brings their `write` back.",
+        summary="These tags return inhibited, because a rollback or restore brings their `write` or "
+        "their earlier address back.",
         items=tuple(names),
         remedy="To allow commands to one, run `gateway release TAG`, or click Release on its page.",
     )
