@@ -24,6 +24,7 @@ _HEADING_ROWS_MAX: Final = 20  # above the titles of the columns
 _TITLES: Final = {"date": "day", "tag": "meter"}
 _GROUPED: Final = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")  # either a decimal mark or a separator
 _SPACED: Final = re.compile(r"(?<=[0-9])[\s'\u2019](?=[0-9]{3}(?![0-9]))")
+_NUMBER: Final = re.compile(r"-?[0-9][0-9.,\s'\u2019]*")
 _TIME: Final = re.compile(r"([0-9]{1,2}):([0-9]{2})(?::[0-9]{2})?(?:\s*([AP])M)?", re.IGNORECASE)
 
 
@@ -35,6 +36,13 @@ def read_readings(data: bytes) -> list[tuple[int, NewEntry]]:
         if len(tables) > 1:
             names = first_few([repr(name) for name in tables], 3)
             raise ApiError(400, f"found readings in the sheets {names}, expected all in one sheet")
+        if others := [
+            repr(name) for name, rows in sheets if tables and name not in tables and _has_numbers(rows)
+        ]:
+            expected = "all readings in one sheet: move them there, or delete the other sheets"
+            raise ApiError(
+                400, f"found numbers without a header in {first_few(others, 3)}, expected {expected}"
+            )
         rows, separator = next(iter(tables.values()), []), ","
         rows = [
             Row(row.number, [clean_cell(cell).removeprefix("date ") for cell in row.cells]) for row in rows
@@ -69,6 +77,10 @@ def _is_header(row: Row) -> bool:
 
 def _has_header(rows: Iterator[Row]) -> bool:
     return any(map(_is_header, islice(rows, _HEADING_ROWS_MAX + 1)))
+
+
+def _has_numbers(rows: Sequence[Row]) -> bool:
+    return any(_NUMBER.fullmatch(clean_cell(cell)) for row in rows for cell in row.cells)
 
 
 def _check_titles(titles: Sequence[str], rows: Sequence[Row]) -> None:

@@ -117,10 +117,18 @@ def readings(day):
 
 @pytest.fixture(scope="module")
 def past(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("site")
+    return record(tmp_path_factory.mktemp("site"), keep_days=100)
+
+
+@pytest.fixture(scope="module")
+def expired_past(tmp_path_factory):
+    return record(tmp_path_factory.mktemp("site"), keep_days=1)
+
+
+def record(folder, *, keep_days):
     (folder / "gateway.yaml").write_text(json.dumps(config()))
     compiled = compile_site(load(folder, kinds()))
-    limits = HistoryLimits(keep_ns=100 * DAY_NS, max_bytes=1 << 30)
+    limits = HistoryLimits(keep_ns=keep_days * DAY_NS, aggregates_keep_ns=100 * DAY_NS, max_bytes=1 << 30)
     site = CompactingJournal(None, limits=limits, clock=SettableClock(wall_ns=START_NS - 33 * DAY_NS))
     points = {
         s.point.name: s.point for device in compiled.site.devices.values() for s in device.tags.values()
@@ -134,7 +142,14 @@ def past(tmp_path_factory):
         for name, value in readings(day).items():
             if value is not None:
                 site.put(layouts[name], [value])
+        for step in range(1, 144) if day in {2, 3} else ():  # also every ten minutes, at 23:52 and 00:02
+            site.wait((10 + 2 * (step == 1)) * 60 * 10**9)
+            site.put(layouts["radio/water"], [readings(day + step / 144)["radio/water"]])
+        if keep_days < 100:
+            site.seal()
     site.journal.commit()
+    if keep_days < 100:
+        site.compact()
     tags = ConfiguredTags(compiled.site, compiled.journal_layouts, compiled)
     names = tags.names(
         RecordedTags(RealFileSystem(), folder).update(tags, START_NS - 33 * DAY_NS, may_create=True)
@@ -162,13 +177,17 @@ def figure(routes, tag, **query):
         ("radio/water", "01", "31", 15.5, ("01T02:00", "01T02:00"), "exact"),
         ("pulses/slow", "01", "31", 31, ("01T02:00", "01T02:00"), "exact"),
         ("pulses/slow", "05", "09", 5, ("05T02:00", "10T02:00"), "estimate"),
+        ("pulses/slow", "05", "05", 1, ("05T02:00", "06T02:00"), "estimate"),
+        ("radio/water", "04", "04", 0.5, ("04T00:02", "05T00:02"), "exact"),
         ("radio/water", "01", "13", 6, ("01T02:00", "13T02:00"), "estimate"),
         ("radio/water", "15", "31", 8, ("16T02:00", "01T02:00"), "estimate"),
     ],
 )
+@pytest.mark.parametrize("history", ["past", "expired_past"])
 def test_a_boundary_has_the_nearest_reading_and_is_exact_within_the_tolerance(
-    routes, tag, first, last, amount, times, state
+    request, tmp_path, history, tag, first, last, amount, times, state
 ):
+    routes = ConsumptionRoutes(request.getfixturevalue(history), tmp_path, config())
     row = figure(routes, tag, **{"from": f"2026-01-{first}", "to": f"2026-01-{last}"})
     assert (row["consumption"], (row["first_time"][8:16], row["last_time"][8:16]), row["state"]) == (
         amount,
@@ -200,12 +219,13 @@ def send(routes, content, **fields):
     return routes.change("POST", "/import", content=base64.b64encode(data).decode(), **fields)
 
 
-def workbook(sheet_count=1):
+def workbook(sheet_count=1, further_row=("Read the meters on the 1st.",)):
     book = Workbook(file := BytesIO(), {"in_memory": True, "default_date_format": "dd/mm/yyyy"})
     rows = [("meter", "day", "reading", "unit"), ("cellar/hot", date(2026, 1, 1), 12.345, "m³")]
     for sheet in [book.add_worksheet() for _ in range(sheet_count)]:
         for number, row in enumerate([*rows, ("cellar/hot", date(2026, 2, 1), 13.845, "m³")]):
             sheet.write_row(number, 0, row)
+    book.add_worksheet("Further").write_row(0, 0, further_row)
     book.close()
     return file.getvalue()
 
@@ -237,6 +257,13 @@ def test_imported_readings_bill_a_meter_that_is_not_connected(routes, content):
 @pytest.mark.slow
 def test_a_workbook_with_two_sheets_of_readings_adds_nothing(routes):
     assert "'Sheet2', expected all in one sheet" in json.loads(send(routes, workbook(2)).body)["detail"]
+    assert routes.book.stored() == {}
+
+
+@pytest.mark.slow
+def test_a_further_sheet_with_numbers_but_no_header_adds_nothing(routes):
+    response = send(routes, workbook(further_row=("cellar/hot", date(2026, 1, 15), 13.1)))
+    assert b"found numbers without a header in 'Further'" in response.body
     assert routes.book.stored() == {}
 
 
