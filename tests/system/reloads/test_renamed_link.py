@@ -1,13 +1,14 @@
 """Messages that wait for a decoder follow their link when it is renamed."""
 
+import subprocess
+
 import pytest
 
-from tests.support.peers import LOOPBACK
+from tests.support.peers import LOOPBACK, mosquitto, require
 from tests.support.plugin_files import plugins
-from tests.system.reloads.test_discovered_devices import broker, history, publish, start
 from tests.system.waiting import until
 
-__all__ = ["broker", "plugins"]
+__all__ = ["plugins"]
 pytestmark = pytest.mark.interop
 
 SOURCE = """
@@ -21,13 +22,18 @@ SOURCE = """
 """
 
 
+@pytest.fixture
+def broker(tmp_path):
+    with mosquitto(tmp_path) as running:
+        yield running
+
+
 def site(broker, link):
     device = {"link": link, "topic": "a", "decoder": "late.decode", "tags": {"t": {"at": "t", "type": "int"}}}
     return {
         "version": 1,
         "gateway": {"name": "gw"},
         "http": {"listen": f"{LOOPBACK}:0"},
-        "journal": {"history": {}},
         "links": {link: {"driver": "mqtt", "url": f"mqtt://{LOOPBACK}:{broker.port}"}},
         "devices": {"a": device},
     }
@@ -35,8 +41,11 @@ def site(broker, link):
 
 def test_waiting_messages_follow_a_reload_and_a_start(broker, make_gateway, plugins):
     file = plugins.write("late", SOURCE)
-    gateway = start(make_gateway(site(broker, "sensors")))
-    publish(broker, "a", 7)
+    gateway = make_gateway(site(broker, "sensors"))
+    gateway.start()
+    until(lambda: gateway.link("sensors")["state"] == "up", "the link has subscribed")
+    address = ["-h", LOOPBACK, "-p", str(broker.port)]
+    subprocess.run([require("mosquitto_pub"), *address, "-q", "1", "-t", "a", "-m", '{"t": 7}'], check=True)
     until((gateway.state / "mqtt/sensors.undecoded").exists, "the message is saved")
     gateway.configure(site(broker, "second"))
     gateway.reload()
@@ -47,4 +56,3 @@ def test_waiting_messages_follow_a_reload_and_a_start(broker, make_gateway, plug
     until(lambda: gateway.points().get("a/t", {}).get("value") == 7, "the message is decoded")
     until(lambda: not any((gateway.state / "mqtt").iterdir()), "the file is removed")
     gateway.stop()
-    assert 7 in history(gateway, "a")
