@@ -60,14 +60,7 @@ maps: # translation_maps/documents
   one ImagingStudy per study, with its series and instances, extended as objects arrive: {status: done, proof: [tests/drivers/fhir/test_fhir_studies.py]}
   megabytes of JSON with tiny values never block the event loop for 50 ms: {status: todo, kind: defect, why: "it is decoded in chunks, but encoding and garbage collection are each a single blocking call"}
   allergies, diagnoses, procedures, insurance, appointments, documents, immunisations and OUL results: {status: done, proof: [tests/drivers/fhir/updates/test_fhir_charts.py, tests/system/hospital/test_list_versions.py, tests/system/hospital/test_simulated_day.py]}
-  medication and Z segments:
-    status: exempt
-    risk: lost
-    common: "HL7 v2 maps"
-    when: "They leave out medication, Z segments and [other content](../hospitals/documents.md#limits). Most also leave out allergies and diagnoses."
-    remedy: "Check your messages with `gateway maps NAME FILE`. `hl7-to-fhir` carries the most."
-    proof:
-      - tests/system/test_common_limits.py::test_the_maps_command_names_what_a_map_leaves_out
+  medication and Z segments: {status: todo, kind: not-planned, why: "see docs/start/unsupported.md", proof: [tests/system/test_common_limits.py::test_the_maps_command_names_what_a_map_leaves_out]}
   a corrected entry without a number, and an appointment or document in two charts: {status: done, how: "the older one gets a note", proof: [tests/drivers/fhir/updates/test_fhir_chart_doubts.py]}
   a correction that looks like a new entry:
     status: exempt

@@ -54,17 +54,6 @@ maps:
   device maps by name, with their sources and test cases: {status: done, proof: [tests/pipeline/maps/test_device_maps.py, tests/config/mapfiles/test_maps.py]}
   shifted maps: {status: done, proof: [tests/drivers/modbus/test_assemble.py]}
   finding tags in the console: {status: done, how: "each type and order reads the value that was shown, against pymodbus", proof: [tests/drivers/modbus/test_modbus_browse.py]}
-  one rule for separators, quotes and invisible characters in all CSV tables: {status: done, proof: [tests/core/test_csv_reader.py]}
-  two stray quotes in a CSV table:
-    status: exempt
-    risk: lost
-    when: "In any CSV table, a cell that starts with a stray quote and a later cell that ends with one, such as `5\"`, form one valid cell. That is not detected if the rows differ in length or have spaces after their separators, or if no separator lies between the quotes. The rows are then joined."
-    remedy: "Save the table with a spreadsheet program, which quotes such cells, or compare the number of imported rows."
-  the guessed code page of an imported file:
-    status: exempt
-    risk: wrong
-    when: "Any import guesses the code page of a file that is not Unicode. With few words outside ASCII, the guess can be wrong, and names and units are garbled: `Velocità` becomes `Velocitą`."
-    remedy: "Check the guess that the import names. Correct it with [`--encoding`](commissioning-tables.md#csv-files), or save the file as UTF-8."
   import from other programs; everything omitted is reported with its location: {status: done, proof: [tests/drivers/modbus/tools/test_importing.py, tests/drivers/modbus/tools/test_importing_tables.py, tests/drivers/modbus/tools/test_importing_homeassistant.py]}
   an edit of a stopped gateway that changes the use of a tag in `KW` or `Amps`: {status: done, how: "the tag stays as it was, and health warns until it has `primary`", proof: [tests/change/test_ratio_changes.py::test_an_edit_never_rescales_a_tag_as_a_side_effect]}
   maps tested with real devices:
@@ -95,12 +84,28 @@ maps:
     remedy: "Check the signs under a known load, and reverse them with a negative `scale`."
     why: "most sources do not define the signs"
   every overflow of the EM24-DIN: {status: done, how: "in `carlo-gavazzi-em24-full`", proof: [tests/pipeline/maps/test_catalogue.py]}
-  energy totals of meters with tariffs:
+  energy totals of meters with tariffs: {status: done, how: "in the maps that end in `-full`; for the replaced ones, see docs/operate/upgrading.md", proof: [tests/drivers/modbus/test_map_readings.py]}
+  the imported energy of the UMG 604 with tariffs: {status: todo, kind: missing-test, why: "one source assigns it to tariff 1, as the map's notes say"}
+  every overflow in the replaced map of the EM24-DIN:
     status: todo
     kind: defect
     risk: wrong
-    when: "The replaced maps `siemens-pac2200` and `siemens-pac3200` read only the energy of tariff 1, which is too low if the meter switches tariffs. The same may apply to the imported energy of the Janitza UMG 604. The replaced map `carlo-gavazzi-em24` shows some overflows as very large values."
-    remedy: "Use the map whose name ends in `-full`; `gateway plan` names the devices. For the UMG 604, compare the energy with the display."
+    when: "The replaced map `carlo-gavazzi-em24` shows an overflow as a very large value, if its low word is neither FFFFh nor 0."
+    remedy: "Use `carlo-gavazzi-em24-full`, as the console does for new devices. `gateway plan` names the others."
+    why: "a released map keeps its results"
+
+imported files:
+  one rule for separators, quotes and invisible characters in all CSV tables: {status: done, proof: [tests/core/test_csv_reader.py]}
+  two stray quotes in a CSV table:
+    status: exempt
+    risk: lost
+    when: "In any CSV table, a cell that starts with a stray quote and a later cell that ends with one, such as `5\"`, form one valid cell. That is not detected if the rows differ in length or have spaces after their separators, or if no separator lies between the quotes. The rows are then joined."
+    remedy: "Save the table with a spreadsheet program, which quotes such cells, or compare the number of imported rows."
+  the guessed code page of an imported file:
+    status: exempt
+    risk: wrong
+    when: "Any import guesses the code page of a file that is not Unicode. With few words outside ASCII, the guess can be wrong, and names and units are garbled: `Velocità` becomes `Velocitą`."
+    remedy: "Check the guess that the import names. Correct it with [`--encoding`](commissioning-tables.md#csv-files), or save the file as UTF-8."
 
 reading:
   a fast scan class overtakes a long scan: {status: todo, kind: defect, why: "scans are queued whole, in order; the link warns that it cannot keep its period"}

@@ -202,9 +202,4 @@ a redundant pair:
     risk: write
     when: "A gateway that has missed a change of the configuration raises an alarm, but can become active with its old write limits."
     remedy: "Start its partner, or repeat the change on this gateway."
-  document queues and the history are shared:
-    status: exempt
-    risk: lost
-    when: "The gateways do not share document queues or the history. A failed gateway's documents wait until it returns, and are lost with its disk. Its history has a marked gap."
-    remedy: "Have the senders repeat those documents. Read the missing history on the partner."
-    why: "each gateway has its own journal, and the pair shares only small state"
+  document queues and the history are shared: {status: todo, kind: not-planned, why: "see docs/start/unsupported.md"}

@@ -44,6 +44,7 @@ CHAPTERS = {
         "gateway/uplink/sparkplug": "Sparkplug",
     },
     "Any protocol": {
+        "drivers/modbus/imported files": "Imported files",
         "gateway/disk": "Disk failures",
         "gateway/kit/writes": "Pulses",
         "gateway/pipeline/journal": "History",

@@ -113,13 +113,7 @@ engines:
   loading and moving at 10 Mbit/s: {status: done, proof: [tests/cluster/storage/move/test_slow_line.py]}
   deletions in a full NATS: {status: todo, kind: not-planned, why: "a deletion is a message in the log, and frees space only after two more snapshots"}
   status, health, commands, caches and backups name the store that programs use: {status: done, proof: [tests/cluster/storage/test_programs_store.py]}
-  no reader gets the old copy of a moved store:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "After a move to etcd or NATS, `ClusterClient` and caches with 0.5.0 or earlier still read the old copy without a warning."
-    remedy: "Update the caches first, use a storage client, and delete the old copy."
-    why: "the member protocol also serves the move and the gateways themselves, so only the commands, the control socket and current caches reject such reads"
+  no reader gets the old copy of a moved store: {status: todo, kind: defect, why: "only with 0.5.0 or earlier; see docs/operate/upgrading.md"}
   the move to S3 survives a rollback, and shows its progress: {status: done, proof: [tests/cluster/storage/objects/test_s3_move.py]}
   members with different buckets are reported, and so is a chunk that a download does not find: {status: done, proof: [tests/cluster/storage/objects/test_s3_losses.py]}
   an emptied or replaced S3 bucket is reported before its content is needed: {status: done, how: "by a sample of chunks", proof: [tests/cluster/storage/objects/test_s3_losses.py]}
@@ -139,12 +133,7 @@ moving the store:
   files of `gateway cluster put --file` are moved: {status: todo, kind: not-planned, why: "etcd and NATS hold no files; the command names them and moves nothing"}
   shadows that are shared in the cluster stay in the embedded store, and stay writable: {status: done, proof: *move}
   such a shadow above 1 MiB: {status: todo, kind: defect, why: "it is stored as a file, so it prevents a move; if it grows that large afterwards, its writes are rejected and the status of `sync` says so"}
-  a gateway with 0.5.0 or earlier refuses the old copy:
-    status: exempt
-    risk: wrong
-    when: "After a move to etcd or NATS, a gateway that runs or returns to 0.5.0 or earlier unlocks the old copy and serves it. The command sees only its own gateway's probation, and only the versions of members that this gateway has reached."
-    remedy: "Confirm the update on every gateway before you move the store."
-    why: "those releases do not know the record of the move"
+  a gateway with 0.5.0 or earlier refuses the old copy: {status: exempt, why: "only with 0.5.0 or earlier; see docs/operate/upgrading.md"}
 
 the gateway:
   tags, subscriptions, history, commands with the application named in the audit log: {status: done, proof: [tests/cluster/storage/rpc/test_gateway_service.py]}
@@ -154,19 +143,8 @@ costs:
 
 policies between sites:
   overdue deletions wait for the grace period of an upgrade: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py, tests/runtime/test_clock_upgrade.py]}
-  one grace period for all members and sites:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A new cluster member does not observe the [grace period](../operate/upgrading.md#the-grace-period) of an upgrade. It deletes the overdue keys of `delete_after` at once, at all sites."
-    remedy: "Save the keys that you need, or change the rule, before you upgrade."
-    why: "each gateway derives its own from the last 64 boots in its journal"
-  the grace period always lasts seven days:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "The grace period for `delete_after` ends early if you remove the journal, after 64 reboots within it, or if a fleet rollback starts an earlier release."
-    remedy: "Save the keys that you need, or change the rule, before you upgrade."
+  one grace period for all members and sites: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0 or earlier; see docs/operate/upgrading.md"}
+  the grace period always lasts seven days: {status: todo, kind: defect, why: "only after an upgrade from 0.3.0 or earlier; see docs/operate/upgrading.md"}
   data is stored where and for as long as the rules specify, and the report proves it: {status: done, proof: [tests/cluster/storage/sites/changes/test_retention.py]}
   the stream follows the decisions of the policies, and `explain` gives the reason: {status: done, proof: [tests/cluster/storage/sites/policies/test_policies.py]}
   policies outperform fixed choices, and are only slightly worse on other workloads: {status: done, proof: [tests/cluster/replication/test_policies_simulated.py]}
@@ -280,12 +258,7 @@ what changed goes to other sites:
     when: "While only some sites have `both_changed: sum`, a value from another site counts in full, as if it were an addition."
     remedy: "Write these keys at only one site until all sites have the rule."
   resolve is rejected if the losing site has locked its object: {status: todo, kind: defect, why: "only `keep` is checked; the key is listed as stuck until the lock expires"}
-  older versions of objects at other sites:
-    status: exempt
-    risk: lost
-    when: "Only the newest version of an object is sent to other sites, so its older versions are lost with their site."
-    remedy: "Back up the site, or give each version its own key."
-    why: "sites exchange the current value of each key, not its changes"
+  older versions of objects at other sites: {status: todo, kind: not-planned, why: "see docs/start/unsupported.md"}
 
 large stores:
   keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/keyvalue/test_item_map.py, tests/simulation/test_store_order.py]}
