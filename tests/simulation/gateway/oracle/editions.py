@@ -121,12 +121,19 @@ class Editions:
         )
 
     def brought_back(self, to_s: float = math.inf) -> set[str]:
-        """Return the field points that were removed, and came back with a rollback or a restore."""
+        """Return the field points that a rollback or a restore brought back, or that a restore readdressed."""
         return {
             point
             for old, new in pairwise(self.during(0, to_s))
             if new.how in {"rollback", "start", "restore"}
-            for point in new.points.keys() - old.points.keys()
+            for point, tag in new.points.items()
+            if point not in old.points
+            or (
+                new.how == "restore"
+                and (
+                    old.wiring[point] != new.wiring[point] or old.point_at("", tag.name) not in {point, None}
+                )
+            )
         }
 
     def returns_elsewhere(self, point: str, from_s: float) -> bool:
