@@ -82,9 +82,11 @@ class PostgresDialect(Dialect):
             Skip.SAME_READING: self._statements.insert_samples_checked,
             Skip.ANY_CORRECTION: self._statements.insert_samples_searched,
         }[skip]
+        parameters = [*_insert_parameters(blocks), *run]
         if skip is not Skip.NOTHING:
             await self.database.run(PREFER_INDEXES)
-        [(stored, lacks_tags)] = await self.database.fetch(statement, *_insert_parameters(blocks), *run)
+            parameters.append(_time_ranges_s(blocks))
+        [(stored, lacks_tags)] = await self.database.fetch(statement, *parameters)
         return stored, lacks_tags
 
     async def insert_alarms(self, changes: Sequence[AlarmChange]) -> None:
@@ -122,6 +124,13 @@ class PostgresDialect(Dialect):
         statement = exists_from_json(table.quoted_name, table.types(fields), nulls)
         [(exists,)] = await self.database.fetch(statement, json_text([fields]))
         return bool(exists)
+
+
+def _time_ranges_s(blocks: Sequence[Block]) -> list[int]:
+    """Return the seconds that enclose the times of the blocks, and those of their uncorrected times."""
+    times = [block.stamp.time_us for block in blocks]
+    uncorrected = [us for block in blocks if (us := block.stamp.uncorrected_us) is not None] or times
+    return [second for us in (times, uncorrected) for second in (min(us) // 10**6, max(us) // 10**6 + 1)]
 
 
 def _insert_parameters(blocks: Iterable[Block]) -> list[Sequence[Any]]:

@@ -6,7 +6,7 @@ stack: {status: done, how: "asyncpg behind database.py; batching and retries in 
 peers:
   PostgreSQL 15: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py]}
   PgBouncer 1.18: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_everything_works_through_pgbouncer]}
-  a real TimescaleDB: {status: todo, kind: missing-test, why: "it is not packaged for the test machines; create_hypertable is tested only against a stand-in"}
+  a real TimescaleDB: {status: todo, kind: missing-test, why: "it is not packaged for the test machines, so its tests use a stand-in; 2.19.3 was measured without compression"}
 
 uplink:
   one row for an alarm that stays active across a restart: {status: done, proof: [tests/uplink/postgres/test_postgres_gateway.py::test_a_restart_adds_no_row_for_an_alarm_that_stays_active]}

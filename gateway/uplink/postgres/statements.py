@@ -68,7 +68,7 @@ _INSERT_SAMPLES: Final = """
 # `OFFSET 0` keeps the planner from reading all of the index for a join.
 # ON CONFLICT hides violations of a user's index, and makes TimescaleDB 2.17 drop rows in compressed chunks.
 _NOT_STORED: Final = """
-    WHERE NOT EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time
+    WHERE NOT EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time AND {in_times}
         AND (s.epoch, s.seq, s.repeat) = (v.epoch, v.seq, v.repeat) OFFSET 0)"""
 # Only a condition on `time` lets TimescaleDB leave out chunks, and compressed ones have no other index.
 _NOT_STORED_WITH_ANY_CORRECTION: Final = """
@@ -77,11 +77,14 @@ _NOT_STORED_WITH_ANY_CORRECTION: Final = """
         AND (s.epoch, s.seq, s.repeat) IS NOT DISTINCT FROM (v.epoch, v.seq, v.repeat) OFFSET 0)"""
 _NOT_STORED_UNDER_ANOTHER_KEY: Final = """
     AND NOT (coalesce(v.uncorrected_time <> v.time, false) AND EXISTS (SELECT FROM {table} s
-        WHERE s.tag_id = v.tag_id AND s.time = v.uncorrected_time
+        WHERE s.tag_id = v.tag_id AND s.time = v.uncorrected_time AND {in_uncorrected_times}
         AND (s.epoch, s.seq, s.repeat) = (v.epoch, v.seq, v.repeat) OFFSET 0))
     AND NOT (v.is_snapshot AND EXISTS (SELECT FROM {table} s WHERE s.tag_id = v.tag_id AND s.time = v.time
-        AND (s.quality, s.number, s.exact, s.text, s.bytes)
+        AND {in_times} AND (s.quality, s.number, s.exact, s.text, s.bytes)
             IS NOT DISTINCT FROM (v.quality, v.number, v.exact, v.text, v.bytes) OFFSET 0))"""
+# $20 has the range of the batch's times, and that of its uncorrected times, in seconds. Without these
+# constants, TimescaleDB would test each chunk again for each value.
+_IN_RANGE: Final = "s.time BETWEEN to_timestamp(($20::float8[])[{}]) AND to_timestamp(($20::float8[])[{}])"
 
 
 def identifier(*names: str) -> str:
@@ -156,15 +159,14 @@ class Statements:
         )
         key = "tag_id, time, epoch, seq, repeat"
         parts |= {"distinct": f"DISTINCT ON ({key})", "order": key}
-        self.insert_samples: Final = _INSERT_SAMPLES.format(
-            condition=_NOT_STORED.format(table=samples), **parts
-        )
+        parts |= {"in_times": _IN_RANGE.format(1, 2), "in_uncorrected_times": _IN_RANGE.format(3, 4)}
+        self.insert_samples: Final = _INSERT_SAMPLES.format(condition=_NOT_STORED.format(**parts), **parts)
         checked = _NOT_STORED + _NOT_STORED_UNDER_ANOTHER_KEY
         self.insert_samples_checked: Final = _INSERT_SAMPLES.format(
-            condition=checked.format(table=samples), **parts
+            condition=checked.format(**parts), **parts
         )
         self.insert_samples_searched: Final = _INSERT_SAMPLES.format(
-            condition=(checked + _NOT_STORED_WITH_ANY_CORRECTION).format(table=samples), **parts
+            condition=(checked + _NOT_STORED_WITH_ANY_CORRECTION).format(**parts), **parts
         )
         self.insert_alarms: Final = f"""
             INSERT INTO {alarms} (time, site, gateway, name, state, priority, device, tag, condition, text,
