@@ -135,8 +135,11 @@ class TextDriver:
                     self._tick()
         finally:
             self._decoders.close()
+            self._release(is_stopping=True)
             if count := sum(isinstance(event, Line) for event, _ in self._held):
-                self._ignored.add("lines not stored", f"the link stopped while {self._obstacle()}", count)
+                self._ignored.add("lines not stored", "the link stopped before a decoder had them", count)
+                for device in self._devices.values():
+                    self._store(device.mark_bad(q.BAD | q.INVALID, **self._held[0][1]))
             self._held.clear()
 
     def _tick(self) -> None:
@@ -243,9 +246,9 @@ class TextDriver:
             self._held.append((reason, self._now()))
         self._release()
 
-    def _release(self) -> bool:
+    def _release(self, *, is_stopping: bool = False) -> bool:
         """Store the held lines and disconnections. Return whether more can be stored at once."""
-        while not self._sink.is_blocked():
+        while is_stopping or not self._sink.is_blocked():
             if not self._held:
                 return True
             if self._parts.decoders and self._missing_decoder(self._held[0][0]):

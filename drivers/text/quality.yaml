@@ -33,12 +33,8 @@ reading:
   silent devices are retried in the free time, as in other drivers: {status: todo, kind: defect, why: "the driver has its own rule: a silent device leaves a shared link to the others for five timeouts"}
   keeping the connection while a reload changes the link's devices:
     {status: done, proof: [tests/drivers/text/test_text_reload.py, tests/system/reloads/test_reload_message_links.py]}
-  lines that wait for storage when the link stops:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "Lines that are waiting for storage, as on a full disk, are lost when the link stops. Their number is logged."
-    remedy: "Free some disk space before you stop the gateway or change the link."
+  lines that wait for storage when the link stops are delivered or listed: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_lines_that_wait_for_a_full_disk_at_a_stop_are_delivered_or_listed]}
+  lines that wait for a decoder when the link stops make the tags bad: {status: done, proof: [tests/kit/functions/test_decoders.py::test_a_stop_marks_the_lines_that_wait_for_a_decoder]}
   a time outside the list of records:
     status: todo
     kind: defect

@@ -72,12 +72,13 @@ def test_a_slower_scan_does_not_make_values_stale(tmp_path):
     in_virtual_time(main)
 
 
-def test_a_stop_reports_the_lines_that_wait_for_storage(tmp_path, caplog):
+def test_a_stop_passes_on_the_lines_that_wait_for_storage(tmp_path):
     async def main():
         async with connected_driver(tmp_path, {"d": PLAIN}) as (_, _, writer, disk, _):
             disk.is_full = True
             writer.write(b"1\n2\n")
             await asyncio.sleep(1)
+            disk.put = disk.batches.append
+        assert [value for value, _ in disk.history("d/v")] == [1, 2]
 
     in_virtual_time(main)
-    assert [record.total for record in caplog.records if record.msg == "input ignored"] == [2]

@@ -279,3 +279,25 @@ def test_lines_of_text_keep_their_order(tmp_path):
                 assert "hexes.py, line 7 raised ValueError" in driver.report(0).warning
 
     asyncio.run(main())
+
+
+def test_a_stop_marks_the_lines_that_wait_for_a_decoder(tmp_path, monkeypatch):
+    async def serve(_reader, writer):
+        writer.write(b"1\n2\n")
+        await asyncio.Event().wait()
+
+    async def main():
+        is_asked = asyncio.Event()
+
+        async def never_respond(*_):
+            is_asked.set()
+            await asyncio.Event().wait()
+
+        monkeypatch.setattr(decoders.Decoders, "decode_first", never_respond)
+        async with contextlib.AsyncExitStack() as stack:
+            link = {"driver": "text", "host": f"127.0.0.1:{await listen(stack, serve)}"}
+            async with running(tmp_path, link) as (_, disk):
+                await is_asked.wait()
+        assert disk.history("d/v") == [(None, q.BAD | q.INVALID)]
+
+    asyncio.run(main())
