@@ -98,7 +98,7 @@ class ListenerBacklog:
         self._journal: Final = journal
         self._samples: Final[deque[_Sample]] = deque()
         self._repetition: tuple[Outbox, _Progress] | None = None
-        cursor.is_spare = self.is_unseen or not self.has_missed
+        cursor.is_spare, cursor.is_unclaimed = self.is_unseen or not self.has_missed, self.is_unseen
 
     @property
     def state(self) -> ListenerState:
@@ -129,6 +129,8 @@ class ListenerBacklog:
         """Record the listener's session, or None if it is offline. Return whether that is a change."""
         if session == self.session:
             return False
+        if self.is_unseen:
+            self.cursor.claim()
         self.session, self.is_unseen = session, False
         self.mark_missed()
         return True

@@ -38,7 +38,7 @@ _log = logging.getLogger("gateway.uplink")
 # Beyond: Further hosts get only the values that are sent while they are online. This is logged.
 LISTENERS_MAX: Final = 16
 # Limit (Sparkplug): Age of the values that are kept for a host that was only ever seen offline.
-# Beyond: Older values are dropped without a report, because the host may be retired.
+# Beyond: Older values are dropped. The host may be retired, so the loss is listed only when it comes online.
 UNSEEN_KEEP_NS: Final = 86_400 * NS_PER_S
 # A broker that lost power together with a listener still shows it as online. It has this long to return.
 _RETURN_S: Final = 900

@@ -55,6 +55,7 @@ class Cursor:
         self.is_configured = True
         self.leader: Cursor | None = None  # the cursor of the same records that this one trails
         self.is_spare = False  # its receiver probably has the waiting records, so dropping them is no loss
+        self.is_unclaimed = False  # it is spare because its receiver may not exist; see `claim`
         self.dropped = 0  # records dropped, over all runs
         self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
         self.thinned = 0  # values removed by thinning, over all runs
@@ -152,6 +153,14 @@ class Cursor:
         lost = self.backlog.remove_upto(position)
         self.skip_to(position)
         self._count_dropped(cause, 0 if self.is_spare else lost, position)
+        if self.is_unclaimed:
+            self.dropped += lost
+
+    def claim(self) -> None:
+        """Report what was dropped while the cursor was unclaimed, because its receiver has appeared."""
+        self.is_unclaimed = False
+        if self.dropped:
+            self._on_loss(self.name, LossCause.EXPIRED, self.dropped, self.low)
 
     def discard(self, count: int) -> None:
         """Count some waiting records as discarded, before the cursor is removed. The others are no loss."""

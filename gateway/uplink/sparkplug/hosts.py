@@ -17,7 +17,6 @@ _RECORDS_PER_S: Final = 100
 _BURST: Final = 500  # fewer historical records do not fill a broker's queue, such as mosquitto's 1,000
 _QUIET_S: Final = 60  # without historical records; then a burst is over
 _RETURN_S: Final = 10  # a host that has just come online requests a rebirth as a matter of routine
-_DRAIN_S: Final = 60  # after an overrun, the broker's queue is still full and may drop more
 
 
 class Hosts:
@@ -32,12 +31,12 @@ class Hosts:
         self._primary: Final = primary
         self._credit, self._share = 0.0, 1.0
         self._burst, self._quiet_s = 0, 0
-        self._returning_s, self._draining_s = 0, 0  # the seconds that are left
+        self._returning_s = 0  # the seconds that are left
 
     def each_second(self) -> None:
         """Allow further missed records."""
         self._credit = self._share * _RECORDS_PER_S
-        self._returning_s, self._draining_s = max(0, self._returning_s - 1), max(0, self._draining_s - 1)
+        self._returning_s = max(0, self._returning_s - 1)
         self._quiet_s += 1
         if self._quiet_s >= _QUIET_S:
             self._burst, self._share = 0, 1.0
@@ -56,12 +55,10 @@ class Hosts:
         return entry
 
     def on_rebirth_request(self) -> None:
-        """Send a backlog again if a host may have found a gap in it. Only an overrun lowers the rate."""
+        """Repeat the recent records, as a host may have found a gap. Only an overrun lowers the rate."""
         if self._burst >= _BURST and not self._returning_s:
-            self._burst, self._draining_s = 0, _DRAIN_S
-            self._share = max(self._share / 2, 1 / _RECORDS_PER_S)
-        if self._burst >= _BURST or self._draining_s:
-            self.queue.repeat()
+            self._burst, self._share = 0, max(self._share / 2, 1 / _RECORDS_PER_S)
+        self.queue.repeat()
 
     def is_state(self, topic: str) -> bool:
         """Return whether a topic is the STATE of one of these hosts."""

@@ -19,10 +19,11 @@ uplink:
   data sent between the failure of the primary host and its STATE offline is resent: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_resend.py]}
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/publishing/test_sparkplug_host.py]}
   delivering the backlog of an edited rule after a restart: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py::test_the_backlog_of_an_edited_rule_is_delivered_after_a_restart]}
+  a dropped message is sent again when a host requests a rebirth: {status: done, proof: [tests/simulation/gateway/test_host_gaps.py::test_a_single_dropped_message_is_sent_again]}
   nothing is lost at a broker that drops QoS 0 for a slow host:
     status: exempt
     risk: lost
-    when: "Sparkplug uses QoS 0 and has no acknowledgement. A broker can drop messages if the host reads too slowly. They are sent again only if they belong to a backlog, and a host other than `primary_host` then requests a rebirth."
+    when: "Sparkplug uses QoS 0 and has no acknowledgement. A broker can drop messages if the host reads too slowly. They are sent again only if a host that publishes its STATE requests a rebirth within `host_silence`."
     remedy: "Enlarge the broker's queue (`max_queued_messages` in Mosquitto). Send values that must not be lost through another kind of uplink too."
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
   by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/publishing/test_sparkplug_access.py]}
@@ -54,11 +55,11 @@ uplink:
   over MQTT 3.1.1: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
   killing the broker loses no data if there is a primary host: {status: done, proof: [tests/system/publishing/test_sparkplug_node.py]}
   values wait for a host that is not the primary host: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py, tests/system/publishing/test_tahu.py]}
-  values wait for a host that left before the first start: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py::test_a_host_that_left_before_the_first_start_gets_its_values_and_raises_no_alarm]}
+  values wait for a host that left before the first start: {status: done, proof: [tests/simulation/gateway/test_absent_hosts.py::test_a_host_that_left_before_the_first_start_gets_its_values_or_a_listed_loss]}
   values wait for every absent host:
     status: exempt
     risk: lost
-    when: "Nothing is kept for a host that publishes no STATE, or whose STATE the access rules hide. One that this gateway has only seen offline gets at most the last 24 hours since it first saw that. A host that loses power together with its broker, and returns over 15 minutes after it, gets only the last `host_silence`. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
+    when: "Nothing is kept for a host that publishes no STATE, or whose STATE the access rules hide. A host that loses power together with its broker, and returns over 15 minutes after it, gets only the last `host_silence`. An absent host also misses rejected messages that are resent, and calculated values that waited for a dead device."
     remedy: "Set [`primary_host`](../send/sparkplug.md#outages) on the uplink."
 
 payload:

@@ -1,7 +1,8 @@
 """Retains sent records until the primary host is known to have been online to receive them.
 
 A failed host is reported offline only when its keep-alive expires, and it misses the data sent in between.
-Records therefore stay unacknowledged in the journal for that long, and are resent to the next host session.
+Records therefore stay unacknowledged in the journal for that long, and are resent to the next host session,
+or after a rebirth request, with which a host reports a gap.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ HELD: Final = QueueLimit(
     labels=("uplink",),
     holds=("UnconfirmedDeliveries._entries",),
 )
+_REPEATS_PER_S: Final = 100  # a broker drops what a host does not read in time
 _IN_THE_JOURNAL: Final = Batch(layout=Layout(device="", scan="", points=()), values=(), received_ns=0)
 
 
@@ -36,6 +38,7 @@ class UnconfirmedDeliveries:
     def __init__(self, hold_ns: int) -> None:
         self._hold_ns = hold_ns
         self._entries: deque[tuple[int, DeliveryEntry]] = deque()
+        self._doubted = 0  # the number of oldest entries that the host may lack
         self._host_since: int | None = None  # STATE timestamp of the host that the records were sent to
         self._released = 0
         self._has_released = False
@@ -77,22 +80,32 @@ class UnconfirmedDeliveries:
         entry.batch = _IN_THE_JOURNAL  # its values need not stay in memory
         self._entries.append((now_ns, entry))
         if len(self._entries) > HELD_MAX:
-            self._released += 1
+            self._released, self._doubted = self._released + 1, max(0, self._doubted - 1)
             self._entries.popleft()[1].delivered()
 
     def release(self, now_ns: int) -> None:
         """Acknowledge records older than the hold time, within which a host failure
         would have been reported.
         """
-        while self._entries and self._entries[0][0] + self._hold_ns <= now_ns:
+        while not self._doubted and self._entries and self._entries[0][0] + self._hold_ns <= now_ns:
             self._has_released = True
             self._entries.popleft()[1].delivered()
+
+    def on_rebirth_request(self) -> None:
+        """Note that the host may lack any of the records."""
+        self._doubted = len(self._entries)
+
+    def take_doubted(self) -> list[DeliveryEntry]:
+        """Return the next of those records to resend. Call it every second."""
+        count = min(self._doubted, _REPEATS_PER_S)
+        self._doubted -= count
+        return [self._entries.popleft()[1] for _ in range(count)]
 
     def set_host(self, since: int | None) -> list[DeliveryEntry]:
         """Set the current host by its STATE timestamp. If it has changed, return the records to resend."""
         if since == self._host_since:
             return []
-        self._host_since, self._sent_earlier = since, frozenset()
+        self._host_since, self._sent_earlier, self._doubted = since, frozenset(), 0
         to_resend = [entry for _, entry in self._entries]
         self._entries.clear()
         return to_resend

@@ -442,6 +442,7 @@ class SparkplugUplink:
         except PoisonInputError as error:
             events = [RejectedMetric("", str(error))]
         if self.node.rebirth_requests > rebirth_requests:
+            self._held.on_rebirth_request()
             if self._hosts is not None:
                 self._hosts.on_rebirth_request()
             if self._probe is not None:
@@ -542,6 +543,7 @@ class SparkplugUplink:
             self._probe.each_second(self.counters.acknowledged)
         if self._hosts is not None:
             self._hosts.each_second()
+        self._feed.send_again(self._held.take_doubted())
         if not self.node.is_host_doubtful:
             self._held.release(now_ns)
         self._sender.out.extend((message, None) for message in self._publisher.changes(self._feed))

@@ -157,7 +157,7 @@ def test_a_retired_host_never_pauses_the_reading_and_can_be_forgotten(tmp_path):
 
 @reaches("gateway.pipeline.delivery.listeners.UNSEEN_KEEP_NS")
 @pytest.mark.parametrize("keep_s", [86_400, 20])
-def test_a_host_that_left_before_the_first_start_gets_its_values_and_raises_no_alarm(
+def test_a_host_that_left_before_the_first_start_gets_its_values_or_a_listed_loss(
     tmp_path, monkeypatch, keep_s
 ):
     monkeypatch.setattr("gateway.pipeline.delivery.listeners.UNSEEN_KEEP_NS", keep_s * 10**9)
@@ -168,19 +168,22 @@ def test_a_host_that_left_before_the_first_start_gets_its_values_and_raises_no_a
             scada = world.parts["scada"]
             scada.is_listening, scada.is_announced, scada._left_s = False, False, 0
             await world.start()
-            for step in ("wait 40", "gateway restart", "wait 60", "scada host returns", "wait 10"):
+            for step in ("wait 40", "gateway restart", "wait 60"):
                 await runner.perform(world, step)
-            assert not (await world.machine.request("GET", "/v1/losses")).json()["losses"]
             assert not any(sample.warnings for sample in world.trace.samples)
-            for step in ("scada host stops", "wait 40"):
+            for step in ("scada host returns", "wait 10", "scada host stops", "wait 5"):
                 await runner.perform(world, step)
+            losses = (await world.machine.request("GET", "/v1/losses")).json()["losses"]
+            await runner.perform(world, "wait 35")
             await world.stop()
-            return world.trace
+            return world.trace, losses
 
-    trace = run(main())
+    trace, losses = run(main())
     arrived = {arrival.number for arrival in trace.arrivals if arrival.receiver == "scada"}
     missed = [v.sent_s[0] for n, v in trace.values.items() if v.sent_s and n not in arrived]
     last_missed_s = max([at_s for at_s in missed if at_s < 105], default=0)
+    lost = len({at_s for at_s in missed if at_s < 105})
+    assert [(loss["reason"], loss["records"]) for loss in losses] == [("too_old", lost)] * (keep_s < 100)
     assert last_missed_s < 1 if keep_s > 100 else 30 < last_missed_s < 85
     assert any("the host scada is absent" in warning for warning in trace.samples[-1].warnings)
 

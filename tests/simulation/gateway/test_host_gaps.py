@@ -121,6 +121,27 @@ def test_a_gap_that_follows_an_overrun_at_once_is_filled(start):
     run(main())
 
 
+@pytest.mark.parametrize("is_primary", [False, True])
+def test_a_single_dropped_message_is_sent_again(start, monkeypatch, is_primary):
+    add_uplink, keys = Scada.add_uplink, {"primary_host": "scada"} if is_primary else {}
+    monkeypatch.setattr(
+        Scada, "add_uplink", lambda self, config, uplink, rule: add_uplink(self, config, uplink | keys, rule)
+    )
+
+    async def main():
+        async with start(change_s=7) as site:
+            await site.do("wait 24")
+            site.forbidden = "DDATA"
+            await site.do("wait 7")
+            site.forbidden = None
+            assert site.missing(39)
+            await site.do("wait 40")
+            assert site.gaps == 1
+            assert not site.missing(70)
+
+    run(main())
+
+
 def test_a_rebirth_request_on_return_does_not_slow_the_backlog(start):
     async def main():
         async with start() as site:
