@@ -109,7 +109,7 @@ outstation session:
 outstation as a server:
   an event costs no more CPU time than in 0.6.0: {status: todo, kind: defect, why: "`script/bench` finds the outstation 1.1 times as fast as opendnp3, and 0.6.0 1.3 times. A profile shows no single cause"}
   status events go before measurements, in any class: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
-  a test master does not take the events of a master that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
+  a test master does not take the events of a master that is away: {status: done, how: "until it has been connected for longer", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
   an edit keeps the connections: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py]}
   a freeze returns a current total, and a device's overflow is indicated: {status: done, proof: [tests/drivers/dnp3/test_dnp3_feeder.py]}
   class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark decodes everything that the gateway sends, and the checksums are correct", proof: &served [tests/drivers/dnp3/serving/test_dnp3_served.py, &functions tests/drivers/dnp3/serving/test_dnp3_served_functions.py, tests/drivers/dnp3/serving/test_dnp3_served_wireshark.py]}

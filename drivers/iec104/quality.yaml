@@ -109,14 +109,13 @@ controlled station:
   the same for other points: {status: todo, kind: defect, why: "for other protocols, for converted points and for a position that was only interrogated, the last 16 commands of an object are remembered in memory. After a restart of the gateway or the server, their queued changes are sent as spontaneous"}
   status events go before measurements: {status: done, proof: [tests/pipeline/delivery/served/test_status_first.py]}
   a status event interrupts the response to an interrogation: {status: todo, kind: defect, why: "it waits for the end of the response, which takes a second for 1,000 measurements at 64 kbit/s"}
-  a test client does not take the events of a control centre that is away: {status: done, how: "for 24 hours", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
-  the same if the test client has been connected for a day longer than the control centre:
-    status: todo
-    kind: defect
+  a test client does not take the events of a control centre that is away: {status: done, how: "until it has been connected for longer", proof: [tests/pipeline/delivery/served/test_client_addresses.py]}
+  the same if the test client has been connected for longer than the control centre:
+    status: exempt
     risk: lost
-    when: "Without `clients`, a test client takes the events of a control centre that is away if it has been connected for 24 hours longer in all, or if it is connected 24 hours after it replaced the centre. This also applies to a DNP3 master without `allow`."
+    when: "Without `clients`, a test client that has been connected for longer in all than the control centre, or for a week, counts as the centre. It takes the events of a centre that is away: after 24 hours, or at once if it is 24 hours ahead. This also applies to a DNP3 master without `allow`."
     remedy: "List the control centre's addresses under `clients`, or in the master's `allow`."
-    why: "only time distinguishes a control centre from a test client"
+    why: "a client has no identity but its address, so this looks like a centre and a visitor, or a centre that has moved"
   no event is repeated while a queue waits for another address: {status: todo, kind: defect, why: "a rollback to 0.6.0 repeats the events that are kept. After a restart, they count as waiting until a client connects. After a change of address, a station's next response repeats unchanged states once. This also applies to DNP3"}
   an edit of a device repeats no unchanged state: {status: done, proof: [tests/pipeline/delivery/served/test_kept_sessions.py, tests/drivers/iec104/serving/test_iec104_switching.py]}
   the same in every case: {status: todo, kind: defect, why: "states are repeated as events if the edit also restarts the server, for a centre that is away during two edits, for the later parts of a scan that arrives in parts, and for a DNP3 master if another master reads values before the device has been read again"}

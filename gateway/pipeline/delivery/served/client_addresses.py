@@ -2,7 +2,7 @@
 
 If the configuration does not list a group's addresses, a test client looks like the control centre. So an
 event stays queued until every known address has confirmed it. An address is forgotten while another one is
-connected, if it was replaced a day ago, or if the other one has been connected for a day longer in all.
+connected that has been so for a day longer in all, or at least as long if it replaced the address a day ago.
 A new queue starts with `NEW_ADDRESS`, because its control centre may not have connected yet.
 """
 
@@ -97,12 +97,11 @@ class ClientAddresses:
                 self._store(consumer, {**others, receiver.host: own})
             cursors = [cursor.stored for cursor in receiver.deferred.values()]
             # A guess must never fill the buffer, which would block the journal or count as a loss.
-            if NEW_ADDRESS in self._stored(consumer) and any(
-                c.lag_bytes > c.limit_bytes / 2 for c in cursors
-            ):
-                clients = self._clients(consumer)
-                del clients[NEW_ADDRESS]
-                self._store(consumer, clients)
+            if any(cursor.lag_bytes > cursor.limit_bytes / 2 for cursor in cursors):
+                for host, other in self._stored(consumer).items():
+                    if host == NEW_ADDRESS or (is_connected and other.kept_hours >= KEEP_HOURS):
+                        self._displace(consumer, host, clients := self._clients(consumer))
+                        self._store(consumer, clients)
             if receiver.deferred and len(self._stored(consumer)) == 1:
                 for outbox, cursor in list(receiver.deferred.items()):
                     if cursor.commit(outbox.waiting):
@@ -115,7 +114,7 @@ class ClientAddresses:
                 server = " ".join(consumer.split(" ")[:2])
                 yield (
                     f"{server} keeps the events that {receiver.host} has confirmed for {others}, "
-                    f"for {KEEP_HOURS} hours: if they are the same client, list them in the link"
+                    f"for {KEEP_HOURS} hours or more: if they are the same client, list them in the link"
                 )
 
     def _on_start(self, consumer: str, host: str, is_listed: bool) -> bool:  # noqa: FBT001 - a callback
@@ -141,8 +140,7 @@ class ClientAddresses:
         others = {NEW_ADDRESS: ClientAddress()} if is_new else _awaited(others, own)
         if len(known := [other for other in others if other != NEW_ADDRESS]) > _OTHERS:
             briefest = min(reversed(known), key=lambda other: others[other].connected_s)
-            self._report_displaced(consumer, briefest)
-            del others[briefest]
+            self._displace(consumer, briefest, others)
         self._receive(consumer, host, others)
         self._store(consumer, {**others, host: own})
         if known:
@@ -164,11 +162,13 @@ class ClientAddresses:
                 item.outbox.swap_cursor(receiver.deferred[item.outbox])
         self._feeds[consumer].is_confirmed = partial(_is_confirmed, confirmed) if confirmed else None
 
-    def _report_displaced(self, consumer: str, host: str) -> None:
-        cursors = [item.cursor for item in self._deliveries.for_consumer(consumer)]
+    def _displace(self, consumer: str, host: str, clients: dict[str, ClientAddress]) -> None:
+        """Remove an address from `clients` for lack of room, and list the events that it lacks as a loss."""
+        del clients[host]
+        cursors = [item.cursor for item in self._deliveries.for_consumer(consumer) if host != NEW_ADDRESS]
         if any(cursor.has_waiting_after(cursor.confirmed_by.get(host, _NOTHING)) for cursor in cursors):
             facts = {"group": consumer, "client": host, "remedy": "list the clients' addresses in the link"}
-            _log.warning("too many addresses have connected; events no longer wait for one", extra=facts)
+            _log.warning("events no longer wait for an address, as there is no room", extra=facts)
             name = f"{consumer.removeprefix(SERVER_PREFIX)} for {host}"
             self._deliveries.ledger.losses.add(ReceiverKind.SERVER, name, DropReason.BUFFER_FULL, 0)
 
@@ -200,7 +200,7 @@ def _awaited(others: Mapping[str, ClientAddress], connected: ClientAddress) -> d
     return {
         host: other
         for host, other in others.items()
-        if other.kept_hours < KEEP_HOURS and connected.connected_s < other.connected_s + KEEP_HOURS * _HOUR_S
+        if connected.connected_s < other.connected_s + (other.kept_hours < KEEP_HOURS) * KEEP_HOURS * _HOUR_S
     }
 
 

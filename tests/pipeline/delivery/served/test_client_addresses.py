@@ -162,6 +162,29 @@ def test_a_new_address_takes_over_only_while_it_is_connected_after_a_day(tmp_pat
         run(story())
 
 
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_client_that_stays_for_a_day_takes_nothing_from_a_longer_known_centre(tmp_path, kind, is_full):
+    async def story():
+        feeder = Feeder(tmp_path, kind, measurements=2)
+        async with feeder.running() as gateway:
+            deliveries = gateway._ports.host(Deliveries)
+            await visit(feeder, CENTRE, 60)
+            await change(feeder)
+            laptop = await feeder.connect(LAPTOP)
+            await laptop.rest(30)
+            for item in deliveries.every():
+                if is_full and item.kept.rule is None and item.cursor.lag_bytes:
+                    item.cursor.max_bytes = item.cursor.limit_bytes = int(1.5 * item.cursor.lag_bytes)
+            await laptop.rest(3)
+            await laptop.leave()
+            assert await visit(feeder, CENTRE) == (([], []) if is_full else ([1, 0], [1, 2]))
+            lost = {loss.name.split()[-1] for loss in deliveries.ledger.losses.current()}
+            assert lost == ({CENTRE} if is_full else set())
+
+    with patch.object(client_addresses, "_HOUR_S", 1):
+        run(story())
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_new_queue_keeps_its_events_for_a_centre_that_has_never_connected(tmp_path, kind, restarts):
     async def story():
