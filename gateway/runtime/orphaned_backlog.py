@@ -17,6 +17,7 @@ from gateway.disk.state_file import StateFile, as_json
 _log = logging.getLogger("gateway.journal")
 
 NAME: Final = "earlier journal"
+_UNCOUNTED: Final = "whatever was waiting when the gateway crashed"
 _STORED_ENTRY: Final = re.compile(r"(?:up to )?(\d+) \w+ for (uplink|destination) (.+)")
 
 
@@ -41,7 +42,9 @@ class AbandonedBacklog(MonitoredPart):
     it.
     """
 
-    def __init__(self, file: AtomicFile, journal: Path, services: Sequence[KeepsBacklog]) -> None:
+    def __init__(
+        self, file: AtomicFile, journal: Path, services: Sequence[KeepsBacklog], *, is_on_trial: bool = False
+    ) -> None:
         """Read the file. Blocks. `services` have not started yet."""
         self._file: Final = StateFile(
             file,
@@ -55,6 +58,8 @@ class AbandonedBacklog(MonitoredPart):
             stored = self._file.load() or {}
         except StorageError as error:
             _log.error("cannot read the backlog recorded at the last shutdown", extra={"reason": str(error)})
+        if is_on_trial and self._journal not in stored:  # a crash may be followed by a rollback
+            self._file.save(stored | {self._journal: _UNCOUNTED})
         self.elsewhere: Final[dict[str, str]] = {}
         for directory, waiting in stored.items():
             if directory != self._journal and Path(directory).is_dir():

@@ -426,6 +426,7 @@ class Gateway:
             AtomicFile(self._store.filesystem, self._state / BACKLOG_AT_STOP),
             self._store.directory,
             ports.services(KeepsBacklog, running_only=False),
+            is_on_trial=self._store.probation.is_active,
         )
         self._apply(compiled)
 

@@ -42,3 +42,14 @@ def test_backlog(tmp_path):
     ]
     remaining = AbandonedBacklog(file, tmp_path / "new", [MovesDocuments()]).elsewhere
     assert list(remaining.values()) == ["up to 1200 batches for uplink hq"]
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_a_moved_journal_is_named_after_a_crash_and_a_rollback(tmp_path, has_crashed):
+    file = AtomicFile(RealFileSystem(), tmp_path / "backlog")
+    on_trial = AbandonedBacklog(file, tmp_path, (), is_on_trial=True)
+    if not has_crashed:
+        on_trial.record(())
+    assert not AbandonedBacklog(file, tmp_path, ()).health().warnings
+    warnings = AbandonedBacklog(file, tmp_path / "previous", ()).health().warnings
+    assert [warning.partition(" ")[0] for warning in warnings] == [str(tmp_path)] * has_crashed

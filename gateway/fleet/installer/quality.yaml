@@ -44,12 +44,8 @@ rolling back a change:
   documents that a wrong route sent to no destination: {status: done, proof: [tests/features/documents/test_rollback.py]}
   a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
   documents that a removed destination accepted or rejected during probation are listed as a loss: {status: done, how: "it may be the same receiver, so an operator decides whether to resend them", proof: [tests/features/documents/test_rollback.py::test_documents_delivered_to_a_removed_destination_are_not_resent]}
-  values in a moved journal:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "If a change that moved the journal is rolled back, the values that were waiting stay in the moved journal. Health names its directory."
-    remedy: "Move the journal in a change of its own, while the receivers are connected. `gateway journal dump` prints the remaining values."
+  values that wait in a moved journal are kept, and health names it, also after a crash: {status: done, proof: [tests/system/publishing/test_backlog_after_changes.py::test_health_warns_of_an_orphaned_backlog, tests/runtime/test_stored_sentences.py::test_a_moved_journal_is_named_after_a_crash_and_a_rollback]}
+  values in a moved journal are delivered after a rollback: {status: todo, kind: not-planned, why: "they are delivered when `journal: directory` points there again"}
   values that only the previous rules select during probation: {status: done, proof: [tests/pipeline/delivery/test_held_streams.py]}
   values of tags that were removed, renamed or no longer served during probation:
     status: todo
