@@ -639,6 +639,7 @@ class Deliveries(MonitoredPart):
         )
         self.ledger.attach(lane, cursor, outbox)
         outbox.has_alarms = lane is Priority.ALARM
+        outbox.has_disk_failed = lambda: journal.failure is not None
         if self._has_disk_failed:
             outbox.disk_failed()
         if journal.continues_epoch:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
 from contextlib import closing
 
@@ -154,6 +155,27 @@ def test_a_retry_is_marked_although_a_full_disk_has_stored_nothing(tmp_path, key
             await asyncio.sleep(1)
             assert line.recorded() == [(1, False), (2, False), (1, True)]
             assert not list(line.world.machine.state.glob("requests-unsaved*"))
+
+    run(story())
+
+
+def test_a_request_that_a_failed_disk_cannot_store_is_good_only_once(tmp_path):
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            machine = line.world.machine
+            machine.disk.fill()  # so that nothing of the failed write arrives
+            machine.disk.write_error = errno.EROFS
+            await line.post(1, patience_s=1)
+            assert await machine.wait() == 1
+            machine.disk.write_error, machine.disk.room = 0, None
+            for path in machine.state.glob("requests-unsaved*"):  # a read-only disk would have none
+                path.unlink()
+            await machine.start()
+            await asyncio.sleep(5)
+            await line.post(1)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, True), (1, False)]
+            line.trace.logs.clear()
 
     run(story())
 

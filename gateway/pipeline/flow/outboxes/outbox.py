@@ -8,10 +8,11 @@ from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, BatchKind
 from gateway.core.bounded import QueueLevel, QueueLimit
 from gateway.core.errors import StorageError
 from gateway.core.health.accounting import DropReason, RecordCounts
+from gateway.core.quality import as_possible_repeat
 from gateway.pipeline.flow.outboxes.outbox_entry import DeliveryEntry as DeliveryEntry  # noqa: PLC0414 - uplinks import it from here
 from gateway.pipeline.flow.outboxes.outbox_holes import Hole, Holes
 from gateway.pipeline.flow.outboxes.stored_backlog import Reader, StoredBacklog, StoredRecord
@@ -163,6 +164,7 @@ class Outbox:
         self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
         self.is_paused = False  # the rule waits until the line is no longer slow
         self._is_journal_working = True
+        self.has_disk_failed: Callable[[], bool] = lambda: False
         self.has_alarms = False  # without a journal, its records wait in the window during every outage
         self._awaits_peer = False  # see `keep_until_online`
         self._early_end: Position | None = None  # the last record that was kept in that way
@@ -250,16 +252,21 @@ class Outbox:
                 self._credit = max(0.0, self._credit - 1)
                 return entry
         if self._tail and (self._replay.live_first or not self._holes):
-            return None if self._withheld and self._must_wait(self._tail[0][1]) else self._take_live()
+            return None if self._withheld and self._must_wait(*self._tail[0][1:3]) else self._take_live()
         return None
 
-    def _must_wait(self, position: Position) -> bool:
+    def _must_wait(self, position: Position, batch: Batch) -> bool:
         """Return whether a record is withheld. If so, `wake` is called after the next commit."""
         assert self._withheld is not None
         (upto, is_blocked), committed = self._withheld, self._committed()
         if committed >= upto:
             self._withheld = None
-        if not committed < position <= upto or not self._is_journal_working or is_blocked():
+        if not committed < position <= upto or not self._is_journal_working:
+            return False
+        if is_blocked():
+            if batch.kind is BatchKind.EVENT and self.has_disk_failed():
+                # Its source repeats it after the restart, and the next run has no trace of this copy.
+                batch.quality = tuple(q if at else as_possible_repeat(q) for _, _, q, at in batch.rows())
             return False
         self._on_commit(self._wake)
         return True
@@ -530,7 +537,7 @@ class Outbox:
         if record.position > hole.upto:
             self._close(hole)
             return self._next_stored() if self._holes else None
-        if self._withheld and self._must_wait(record.position):
+        if self._withheld and self._must_wait(record.position, record.batch):
             return None
         self._chunk.popleft()
         self._requeued.discard(record.position)
