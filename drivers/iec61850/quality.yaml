@@ -96,10 +96,11 @@ behind the IEC 104 and DNP3 servers:
   an alarm for a switch that was moving when the gateway stopped: {status: todo, kind: not-planned, why: "the command's end is unknown; the control centre sees the position after the start"}
   a substation of real processes, judged by the devices' logs: {status: done, proof: [tests/system/substation/test_commissioning.py]}
   events and commands across a cut line, a kill and a takeover: {status: done, proof: [tests/features/redundancy/test_pair_substation.py]}
+  the unsent events of a failed gateway are reported when it returns, and follow with their times: {status: done, proof: [tests/features/redundancy/test_pair_substation.py::test_the_unsent_events_of_a_failed_gateway_are_reported_and_follow_with_their_times]}
   unsent events in order after a takeover:
     status: todo
     kind: defect
     risk: wrong
     proof: [tests/features/redundancy/test_pair_substation.py::test_takeover_delivers_the_events_that_the_failed_gateway_had_not_sent]
-    when: "If the active gateway of a pair fails, the events of relays and IEC 101 stations that a control centre had not yet fetched stay on its disk. They arrive after newer events, when that gateway is active again."
+    when: "If the active gateway of a pair fails, the events of relays and IEC 101 stations that a control centre had not yet fetched stay on its disk. Its health reports them when it returns. They arrive after newer events, with their own times, once it is active again."
     remedy: "Run `gateway redundancy switch` once the gateway is back, and let the control centre sort its log by the events' times."

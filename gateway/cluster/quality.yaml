@@ -94,12 +94,13 @@ a redundant pair:
   a pair does not repeat a command without an id that an unbroken connection delays: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair does not repeat a command without an id that arrives long after a reconnection: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py]}
   a pair does not repeat a command without an id that is delayed across a restart: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_delayed_copy_is_still_expected_after_a_restart]}
+  a pair does not repeat a command without an id that a stall or a queue delays beyond its receipt: {status: done, proof: [tests/features/redundancy/test_pair_late_writes.py::test_a_copy_that_outlasts_its_receipt_is_not_executed]}
   a pair never repeats a command without an id:
-    status: todo
-    kind: defect
+    status: exempt
     risk: write
-    when: "A command without an id can run twice if the broker delays it for more than 1,000 s."
+    when: "A command without an id can run twice if a broker that keeps responding delays one gateway's copy for more than 1,000 s, and the role moves meanwhile."
     remedy: "Give each command an `id`."
+    why: "that copy has the same bytes as a new command, and nothing shows its age"
   a gateway that reconnects does not replace its partner's newer retained values: {status: done, proof: [tests/simulation/gateway/test_stories.py]}
   a retained value of a pair is restored after a delayed message: {status: done, proof: [tests/features/redundancy/test_pair_backlog.py]}
   a replacement never leaves two new gateways that wait for each other: {status: done, proof: [tests/simulation/gateway/test_pair_stories.py::test_a_gateway_becomes_active_if_the_first_is_replaced_just_after_a_conversion, tests/features/redundancy/test_pair_machines.py::test_a_newcomer_must_be_forced_before_it_replaces_its_partner]}
@@ -131,13 +132,8 @@ a redundant pair:
   the role of a pair stays if both gateways have the same fault: {status: todo, kind: defect, why: "the standby can test only a TCP connection; for a serial line, or a peer that accepts but does not work, the role moves once as a trial"}
   an exclusive MQTT link loses no message when its session moves: {status: done, proof: [tests/features/redundancy/test_pair_subscriptions.py]}
   the gateways of a pair never use the same client id: {status: exempt, why: "a cloud service rejects another id; with two sessions, an exclusive MQTT link would lose the messages of a failover, or repeat all that the partner has received"}
-  a standby delivers its backlog to Sparkplug and cloud receivers without a switch:
-    status: todo
-    kind: defect
-    risk: lost
-    when: "A standby cannot send its backlog to Sparkplug hosts, cloud services or uplinks from plug-ins. Values beyond the buffer's size are dropped, and listed as a loss."
-    remedy: "Run `gateway redundancy switch` when `gateway status` names such a receiver."
-    why: "only the active gateway has the session, and records do not pass between the two"
+  a standby's backlog for Sparkplug and cloud receivers is reported, and delivered after a switch or counted as dropped: {status: done, proof: [tests/features/redundancy/test_pair_sessions.py::test_the_backlog_of_a_standby_is_delivered_later_or_counted_as_dropped]}
+  a standby delivers its backlog to Sparkplug and cloud receivers without a switch: {status: todo, kind: not-planned, why: "only the active gateway has the session, and records do not pass between the two"}
   simultaneous edits in a pair keep both dashboards, and report a replaced change to a user: {status: done, proof: [tests/features/redundancy/test_pair_state.py, tests/features/redundancy/test_replica_model.py]}
   a gateway is converted to a pair, and its members are replaced and restored: {status: done, proof: [tests/features/redundancy/test_pair_machines.py, tests/features/redundancy/test_pair_procedures.py]}
   a replaced gateway never publishes again:

@@ -52,6 +52,30 @@ def test_a_copy_that_an_unbroken_connection_delays_is_not_executed(tmp_path, is_
     run(main())
 
 
+@pytest.mark.parametrize("keep_alive", ["10s", "5m"], ids=["queued", "stalled"])
+def test_a_copy_that_outlasts_its_receipt_is_not_executed(tmp_path, monkeypatch, keep_alive):
+    monkeypatch.setattr(receipts, "_DELAY_NS", 20 * 10**9)
+    site = command_site(publish=[])
+    site["uplinks"]["cloud"]["keep_alive"] = keep_alive
+
+    async def main():
+        async with CommandRig(tmp_path, site) as rig:
+            await rig.lead(3)
+            await asyncio.sleep(4)
+            rig.cut(2, BROKER)
+            assert await rig.outcome(1) == "sent"
+            await asyncio.sleep(35)
+            await rig[1].kill()
+            await rig.until_active(2)
+            await asyncio.sleep(4)
+            rig.heal()
+            await asyncio.sleep(30)
+            assert rig.written() == [(1, 1)]
+            assert await rig.outcome(1) == "sent"
+
+    run(main())
+
+
 def test_a_response_that_a_moving_session_leaves_behind_is_listed(tmp_path, monkeypatch):
     monkeypatch.setattr(CompiledMqtt, "is_exclusive", lambda _: True)  # as at a cloud service
 

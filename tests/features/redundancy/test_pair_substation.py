@@ -175,6 +175,29 @@ def test_a_start_or_a_switchover_repeats_no_event_and_hides_no_change(tmp_path):
     run(main())
 
 
+def test_the_unsent_events_of_a_failed_gateway_are_reported_and_follow_with_their_times(tmp_path):
+    async def main():
+        job = await new_job(tmp_path, 0)
+        relay, centre = job.sources["q1"], job.centres[0]
+        async with job.rig, asyncio.TaskGroup() as group:
+            for _ in range(2):
+                await asyncio.sleep(5)
+                relay.count()
+            await job.take_over()
+            task = group.create_task(centre.run())
+            relay.count()
+            await job.rig[job.failed].start()
+            await asyncio.sleep(20)
+            assert "`gateway redundancy switch`" in str(job.rig.service(job.failed).health().warnings)
+            await job.rig.switch()
+            await asyncio.sleep(15)
+            task.cancel()
+        assert set(relay.events["count"]) <= set(centre.events["q1", "count"])
+        assert centre.events["q1", "count"][-1][0] == relay.events["count"][-1][0]
+
+    run(main())
+
+
 @pytest.mark.xfail(strict=True, raises=AssertionError, reason="they wait on the failed gateway's disk")
 def test_takeover_delivers_the_events_that_the_failed_gateway_had_not_sent(tmp_path):
     async def main():
