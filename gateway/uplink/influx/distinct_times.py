@@ -8,23 +8,32 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, BatchKind
-from gateway.core.clock import NS_PER_S
 from gateway.core.quality import SPAN_START, STALE, as_possible_repeat
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 _EVENT: Final = BatchKind.EVENT  # in Python 3.11, looking up a member of an enum is slow
 # Limit (Databases and HTTP): Different timestamps of one tag that an InfluxDB uplink remembers.
-# Beyond: An event that has an earlier one of them again replaces the stored value.
+# Beyond: An event whose device time is not newer than all forgotten ones is moved by some nanoseconds.
 TIMES_MAX: Final = 8
 _RUN_NS: Final = 10_000  # the offsets of one run after a crash
 
 
 class UsedTimes(NamedTuple):
-    """The last timestamps of a series, newest first, and the nanoseconds that were last added to each."""
+    """The last timestamps of a series, newest first, and the nanoseconds that were last added to each.
+
+    Of `TIMES_MAX` entries, the last has the greatest time and offset of all that were forgotten.
+    """
 
     times_ns: tuple[int, ...]
     offsets_ns: tuple[int, ...]
     content: object  # of the last value; its `repr` after a restart
+
+
+def _fold(numbers: tuple[int, ...]) -> tuple[int, ...]:
+    """Shorten times or offsets to `TIMES_MAX`."""
+    return (
+        numbers if len(numbers) <= TIMES_MAX else (*numbers[: TIMES_MAX - 1], max(numbers[TIMES_MAX - 1 :]))
+    )
 
 
 _UNUSED: Final = UsedTimes((), (), None)
@@ -38,9 +47,9 @@ class DistinctTimes:
     """
 
     def __init__(self) -> None:
-        # Two events of a tag have had the same device time, or the same gateway time in different requests.
+        # Two events of a tag have had the same gateway time in different requests.
         self.repeating_devices: Final[set[str]] = set()
-        self.has_coarse_times = False  # there was an event of such a device, or with a time in whole seconds
+        self.has_coarse_times = False  # there was an event of such a device, or with a device time
         self.epoch_after_crash = 0  # this run's, if the last times of the previous run are unknown
         self.crashes = 0  # of all earlier runs
         self._first_ns: Final[dict[Hashable, int]] = {}  # by series: its first such time in that case
@@ -71,23 +80,31 @@ class DistinctTimes:
             self._newest_ns[stream, device] = max(self._newest_ns.get((stream, device), 0), *used.times_ns)
 
     def offset_ns(
-        self, series: Hashable, time_ns: int, content: object, *, is_event: bool, may_be_stored: bool = False
+        self,
+        series: Hashable,
+        time_ns: int,
+        content: object,
+        *,
+        is_event: bool,
+        may_be_stored: bool = False,
+        is_coarse: bool = False,
     ) -> int:
         """Return the nanoseconds to add to the time of a series' next value. Equal events are distinct.
 
         A value that `may_be_stored` by an earlier run is moved too, so that the stored one keeps its quality.
+        A time that `is_coarse` may equal a forgotten one.
         """
         times_ns, offsets_ns, last_content = self._last.get(series, _UNUSED)
         offset_ns = int(may_be_stored)
-        if time_ns in times_ns:
+        if time_ns in times_ns[: TIMES_MAX - 1]:
             index = times_ns.index(time_ns)
             is_other = may_be_stored if index else last_content not in (content, repr(content))
             offset_ns = offsets_ns[index] + (is_event or is_other)
             times_ns = times_ns[:index] + times_ns[index + 1 :]
             offsets_ns = offsets_ns[:index] + offsets_ns[index + 1 :]
-        self._last[series] = UsedTimes(
-            (time_ns, *times_ns[: TIMES_MAX - 1]), (offset_ns, *offsets_ns[: TIMES_MAX - 1]), content
-        )
+        elif is_coarse and len(times_ns) == TIMES_MAX and time_ns <= times_ns[-1]:
+            offset_ns = offsets_ns[-1] + 1
+        self._last[series] = UsedTimes(_fold((time_ns, *times_ns)), _fold((offset_ns, *offsets_ns)), content)
         return offset_ns
 
     def separate(self, stream: str, batch: Batch) -> Batch:
@@ -101,8 +118,8 @@ class DistinctTimes:
             last, times_ns, offsets_ns = uniform
             if common_ns is not None and last.layout is batch.layout and last.columns == batch.columns:
                 if common_ns > times_ns[0] and (source_ns is None or not batch.quality):
-                    kept = TIMES_MAX - 1
-                    self._uniform[key] = batch, (common_ns, *times_ns[:kept]), (0, *offsets_ns[:kept])
+                    kept = TIMES_MAX - 1  # these times ascend, so they need no `_fold`
+                    self._uniform[key] = batch, (common_ns, *times_ns[:kept]), _fold((0, *offsets_ns))
                     return batch
                 is_same_read = source_ns is None and common_ns == times_ns[0]
                 if is_same_read and isinstance(batch.time_quality, int):
@@ -127,9 +144,7 @@ class DistinctTimes:
         for point, value, quality, _ in batch.rows():
             used = self._last[series := (key[0], point.device, point.tag)]
             self._last[series] = UsedTimes(
-                (times_ns + used.times_ns[1:])[:TIMES_MAX],
-                (offsets_ns + used.offsets_ns[1:])[:TIMES_MAX],
-                (value, quality),
+                _fold(times_ns + used.times_ns[1:]), _fold(offsets_ns + used.offsets_ns[1:]), (value, quality)
             )
 
     def _pass_earlier_runs(self, series: Hashable) -> int:
@@ -151,13 +166,11 @@ class DistinctTimes:
             series = stream, point.device, point.tag
             is_old = is_event and source_ns is not None and bool(quality & STALE)
             is_new = is_event and (source_ns is None or not item_at(batch.recurrence, row))
+            is_coarse = is_old or (is_new and source_ns is not None)
             offset_ns = self.offset_ns(
-                series, time_ns, (value, quality), is_event=is_new, may_be_stored=is_old
+                series, time_ns, (value, quality), is_event=is_new, may_be_stored=is_old, is_coarse=is_coarse
             )
-            if is_new and source_ns is not None and offset_ns > is_old:
-                self.repeating_devices.add(point.device)
-            is_whole = source_ns is not None and not source_ns % NS_PER_S
-            if is_new and (is_whole or point.device in self.repeating_devices):
+            if is_new and (source_ns is not None or point.device in self.repeating_devices):
                 self.has_coarse_times = True
                 may_collide = source_ns is not None or batch.epoch != self.epoch_after_crash
                 if (

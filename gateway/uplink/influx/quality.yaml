@@ -20,12 +20,12 @@ uplink:
   a heartbeat does not hide a change with an earlier device time: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_heartbeat_does_not_hide_a_change_from_a_late_device_clock]}
   no heartbeat from before a crash stays the latest point after a change: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_no_heartbeat_of_an_earlier_run_hides_the_current_state]}
   other points with the gateway's time after a change:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
-    when: "If a device's clock is behind, a change is stored before the latest points with the gateway's time. The last 32 heartbeats with the same quality are corrected. Other such points, heartbeats from before a crash, and all but the last heartbeat in VictoriaMetrics show the previous value after the change."
+    when: "If a device's clock is behind, a change is stored before heartbeats that still have the previous value. These are marked with `ts=\"gateway\"`, and the newest point is corrected. In InfluxDB, so are the last 32 heartbeats with the same quality, unless they precede a crash."
     remedy: "Synchronise the device's clock, or set `timestamps: gateway`."
-    why: "a point cannot be deleted, and only a stop saves the heartbeats"
+    why: "a heartbeat is written before the change is known, a point cannot be deleted, and VictoriaMetrics replaces none"
+    proof: [tests/uplink/influx/test_influx_servers.py::test_a_late_change_corrects_the_heartbeats_after_it_also_after_a_restart]
   values beyond the retention are set aside: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_values_beyond_the_retention_are_set_aside, tests/uplink/influx/test_influx_servers.py::test_what_victoria_metrics_would_drop_is_set_aside]}
   values wait for a missing database, retention policy or login: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_values_wait_for_a_wrong_setup]}
   texts and qualities at VictoriaMetrics: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_victoria_metrics_gets_texts_and_qualities_as_labels_and_never_as_zero]}
@@ -36,13 +36,14 @@ uplink:
   equal timestamps across a restart, or with another time between them: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_equal_times_are_kept_across_a_restart_and_with_another_time_between, tests/uplink/influx/test_distinct_times.py]}
   50,000 values a second at a server that confirms once a second: {status: done, proof: [tests/simulation/gateway/test_slow_confirmations.py]}
   check warns of the limits of InfluxDB 3: {status: done, proof: [tests/uplink/http/test_http_config.py::test_check_warns_of_the_limits_of_influxdb_3]}
-  equal timestamps across a crash, in whole seconds or of a device that has repeated one: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
+  equal timestamps with many others between them: {status: done, proof: [tests/uplink/influx/test_distinct_times.py::test_an_event_replaces_none_whose_time_is_forgotten]}
+  equal timestamps across a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
   a burst of messages across a crash: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_crash_within_a_burst_of_messages_replaces_none_of_them]}
   other equal timestamps across a crash:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB replaces a value with a later one of the same tag and timestamp, if eight other timestamps came between them. So it does if the gateway crashed before it tried to send the later one, unless the time is in whole seconds, or the device has repeated a time before."
+    when: "InfluxDB replaces an event with a later one of the same tag and timestamp, if both a crash and then an event with an older timestamp came between them. An event that followed eight newer ones can be stored twice, nanoseconds apart, if a crash or takeover repeats it."
     remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
     why: "only a stop saves the last times, and an offset for every value would make each redelivery a second point"
   shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}

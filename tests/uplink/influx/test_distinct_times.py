@@ -65,11 +65,16 @@ def test_no_two_events_of_a_tag_get_the_same_time(sequence):
 
 
 @reaches("gateway.uplink.influx.distinct_times.TIMES_MAX")
-def test_only_the_last_times_are_remembered():
-    times = DistinctTimes()
-    for time_ns in range(TIMES_MAX + 1):
-        times.offset_ns("a", time_ns, 0, is_event=True)
-    assert [times.offset_ns("a", time_ns, 0, is_event=True) for time_ns in (1, 0)] == [1, 0]
+@given(st.lists(st.integers(1, 3 * TIMES_MAX), max_size=60))
+def test_an_event_replaces_none_whose_time_is_forgotten(late):
+    times, written = DistinctTimes(), []
+    ascending = [1000 * n for n in range(1, 2 * TIMES_MAX)]
+    for time_ns in (*ascending, 1000, *[1000 * n for n in late]):
+        event = {"kind": BatchKind.EVENT, "received_ns": 1, "source_time_ns": time_ns}
+        batch = times.separate("s", Batch(layout=LAYOUTS[0], columns=(0,), values=(1,), **event))
+        written += [row[3] for row in batch.rows()]
+    assert written[: len(ascending)] == ascending
+    assert len(set(written)) == len(written)
 
 
 def test_a_stale_copy_after_a_restart_does_not_replace_the_stored_point():

@@ -117,6 +117,8 @@ def test_a_late_change_corrects_the_heartbeats_after_it_also_after_a_restart(inf
     rows = stored(influx, uplink)
     assert [rows[at]["a"] for at in times] == [1 if at < 55 else 2 for at in times]
     assert [rows[at]["b"] for at in times] == [1] * 3 + [2] * HEARTBEATS_MAX
+    origins = [row["ts"] for row in influx.query("SELECT ts FROM press", uplink["database"])]
+    assert origins == ["gateway" if at in times else "device" for at in sorted(rows)]
 
 
 def test_only_current_states_get_the_time_of_the_gateway(influx, uplink, tmp_path):
