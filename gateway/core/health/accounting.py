@@ -42,6 +42,7 @@ class DropReason(enum.Enum):
     DISCARDED = "discarded"
     INTERRUPTED = "interrupted"
     ROLLED_BACK = "rolled_back"
+    UNRETAINED = "unretained"
 
     @property
     def description(self) -> str:
@@ -68,6 +69,7 @@ _DESCRIPTIONS: Final = {
     DropReason.DISCARDED: "an operator discarded the data",
     DropReason.INTERRUPTED: "a crash or a takeover came before the data was stored or sent",
     DropReason.ROLLED_BACK: "the data went to another receiver, under a change that was rolled back",
+    DropReason.UNRETAINED: "the broker has lost its retained messages, and not all can be restored",
 }
 
 

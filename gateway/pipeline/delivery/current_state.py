@@ -77,6 +77,19 @@ class CurrentState:
         """Request a resend of those values, if they arrived before a monotonic time."""
         self._lost_events[uplink] = before_ns
 
+    def unrestorable_streams(self, uplink: str) -> list[str]:
+        """Return the streams of an uplink whose retained messages cannot all be resent."""
+        return sorted(
+            {
+                delivery.stream.name
+                for delivery in self._deliveries.for_consumer(uplink)
+                if (delivery.stream.name, delivery.lane) in self._streams
+                and (rule := delivery.kept.rule) is not None
+                and rule.model.retain
+                and self._hub.lacks_events(delivery.stream)
+            }
+        )
+
     def _retaining_events(self, uplink: str) -> list[Delivery]:
         return [
             delivery

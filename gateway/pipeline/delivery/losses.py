@@ -46,8 +46,9 @@ class _Saved(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, losses: Sequence[DataLoss]) -> _Saved:
         """Return the content of the file."""
-        new = ReceiverKind.UPLINK, ReceiverKind.DESTINATION, DropReason.INTERRUPTED, DropReason.ROLLED_BACK
-        further = tuple(loss for loss in losses if loss.kind in new or loss.reason in new)
+        kinds = ReceiverKind.UPLINK, ReceiverKind.DESTINATION
+        reasons = DropReason.INTERRUPTED, DropReason.ROLLED_BACK, DropReason.UNRETAINED
+        further = tuple(loss for loss in losses if loss.kind in kinds or loss.reason in reasons)
         return cls(tuple(loss for loss in losses if loss not in further), further)
 
 

@@ -176,6 +176,7 @@ class Hub:
         self.report_state = reports.report_state
         self.resend = reports.resend
         self.has_events = reports.has_events
+        self.lacks_events = reports.lacks_events
         self.restore_events = reports.restore_events
         self.unfinished_rows = reports.unfinished_rows
         self.resend_points = reports.resend_points

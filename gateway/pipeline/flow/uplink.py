@@ -223,6 +223,7 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     # those that arrived before a monotonic time.
     has_retained_events: Callable[[], bool] = lambda: False
     restore_events: Callable[[int], None] = lambda _before_ns: None
+    unrestorable_streams: Callable[[], Sequence[str]] = tuple  # those with retained messages that it omits
 
 
 @runtime_checkable

@@ -326,6 +326,7 @@ class Uplinks(FlowService[CompiledSite]):
             receiver_may_be_empty=partial(self._receiver_may_be_empty, name),
             has_retained_events=partial(self._current_state.has_retained_events, name),
             restore_events=partial(self._current_state.restore_events, name),
+            unrestorable_streams=partial(self._current_state.unrestorable_streams, name),
             accept_document=partial(self._accept_document, name),
             refused=self._refused.by_uplink[name],
             listeners=self._deliveries.listeners.of(self._deliveries.consumers.key(name)),

@@ -72,7 +72,7 @@ class CompiledMqtt:
             access, lambda now: create_opener(model, model.url, now), ports.run_in_thread
         )
         client_id = model.own_client_id(*self._gateway)
-        limits = model.limits
+        limits, status, gate = model.limits, self._status(ports.status), ports.gate
         settings = MqttSettings(
             subscriptions=_subscriptions(ports.commands.filters(name)),
             on_command=partial(_on_command, ports),
@@ -81,12 +81,11 @@ class CompiledMqtt:
             password_ends_ns=None
             if access.sas_key is None
             else (sas.LIFETIME_S - sas.RENEW_BEFORE_S) * 1_000_000_000,
-            retained=RetainedTopics(name, ports),
+            retained=RetainedTopics(name, ports, status.topic),
             retain_interval_ns=0 if model.cloud is None else model.cloud.retain_interval_ns,
             hang_up_cause="" if model.cloud is None else model.cloud.hang_up_cause,
             announcing=lambda feed: build_discovery(feed.site, feed.layouts, name),
         )
-        status, gate = self._status(ports.status), ports.gate
         connection = partial(self._connection, opener, lambda: opener.access, ports.clock)
         if self._pair is None or gate is None or self.is_exclusive():
             return MqttUplink(connection(client_id, has_will=bool(status.topic)), status, settings, ports)

@@ -95,13 +95,13 @@ faults:
   rejected documents are retried automatically: {status: todo, kind: not-planned, why: "they are dead-lettered in their own queue until an operator runs `gateway documents retry`"}
   rejected messages of a removed uplink can be sent through another uplink: {status: done, proof: [tests/pipeline/delivery/test_rejected_transfer.py]}
   retained values of messages are restored unless the broker is known to have them: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_a_retained_message_is_restored_unless_the_broker_is_known_to_have_it]}
-  retained values are restored without a reconnect, and those of messages from before a restart:
-    status: todo
-    kind: defect
+  retained messages that cannot be restored are a listed loss: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_retained_messages_that_cannot_be_restored_are_a_listed_loss]}
+  every loss of retained messages is noticed:
+    status: exempt
     risk: lost
-    when: "If a broker loses its retained messages, the gateway restores them only after a reconnect. The topic of a record, or of a tag whose last message came before the gateway's start, stays empty until its next value. Connected subscribers get polled values again after each reconnect. With `format: raw`, a restored message has no mark."
+    when: "If a broker loses its retained messages, the topic of a record, or of a tag whose last message came before the gateway's start, stays empty until its next value. That is listed as a loss, if the gateway may read its status topic. A loss without a reconnect is not noticed. With `format: raw`, a restored message has no mark."
     remedy: "Turn on the broker's persistence. Do not set `retain` if subscribers act on each message."
-    why: "such a tag has no value in the gateway either"
+    why: "MQTT reports no such loss, and a broker may hide a topic without rejecting the subscription"
   rejected messages are resent to a corrected topic: {status: todo, kind: not-planned, why: "they keep their topic until an operator runs `gateway uplinks resend --to`"}
   a record that cannot be encoded is skipped and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_errors.py]}
   rejected credentials are logged once, and reading continues: {status: done, proof: [tests/system/publishing/test_outage.py]}

@@ -31,12 +31,15 @@ _SEPARATOR: Final = b"\0"  # no topic contains it
 class _Contents(msgspec.Struct, frozen=True):
     version: int = 1
     topics: dict[str, bytes] = {}  # joined and compressed, by the digest of the broker's address
+    statuses: dict[str, bytes] = {}  # the status topic that was retained with them
 
 
 class RetainedTopics:
     """The retained topics of one uplink. They are stored until the broker has confirmed their removal."""
 
-    def __init__(self, uplink: str, ports: UplinkPorts) -> None:
+    def __init__(self, uplink: str, ports: UplinkPorts, status_topic: bytes) -> None:
+        self.had_status: bool | None = None  # before this uplink started, the broker had got its status
+        self._status_topic: Final = status_topic
         self.is_due = False  # `start` has work to do
         self.since = (0, 0)  # the records up to this position may have topics of an earlier configuration
         self._uplink: Final = uplink
@@ -123,7 +126,11 @@ class RetainedTopics:
         packed = contents.topics.get(broker)
         stored = set(zlib.decompress(packed).split(_SEPARATOR)) - {b""} if packed else set()
         stale = stored - current - cleared
-        if (topics := current | stale) != stored:
+        has_status = contents.statuses.get(broker) == self._status_topic
+        if self.had_status is None:
+            self.had_status = has_status
+        if (topics := current | stale) != stored or (current and not has_status):
+            contents.statuses[broker] = self._status_topic
             contents.topics[broker] = zlib.compress(_SEPARATOR.join(sorted(topics)), 1)
             self._file.save(contents)
         return stale

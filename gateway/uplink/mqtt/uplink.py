@@ -11,6 +11,7 @@ import msgspec
 from gateway.aio.tasks.deadline_timer import DeadlineTimer
 from gateway.core.bounded import QueueLevel
 from gateway.core.errors import LinkError
+from gateway.core.health.accounting import DropReason
 from gateway.kit.mqtt.wire.events import (
     Acknowledged,
     Connected,
@@ -136,7 +137,9 @@ class MqttUplink:
         )
         self._retained: Final = settings.retained
         self._announcing: Final = settings.announcing
-        self._retained_check: Final = RetainedCheck(status.topic.decode(), clock.monotonic_ns())
+        self._retained_check: Final = RetainedCheck(
+            status.topic.decode(), clock.monotonic_ns(), self._list_unretained
+        )
         optional = () if ports is None else (status.topic.decode(),)
         self._subscriptions: Final = Subscriptions(name, session, settings.filters_max, optional=optional)
         self._on_lost_replies: Callable[[int], None] | None = None
@@ -451,7 +454,9 @@ class MqttUplink:
             self._ports.receiver_may_be_empty()
         now_ns = self._clock.monotonic_ns()
         self._hangups.on_connected(now_ns)
-        has_values = self._ports is not None and self._ports.has_retained_events()
+        has_values = self._ports is not None and (
+            self._ports.has_retained_events() or bool(self._ports.unrestorable_streams())
+        )
         own = self._retained_check.start(now_ns, has_values=has_values)
         self._subscriptions.on_connected(
             self._adapt_subscriptions(
@@ -469,6 +474,12 @@ class MqttUplink:
         self._idle_check_ns = now_ns + CHECK_INTERVAL_NS - CHECK_SLACK_NS
         if self._check_timer is not None:
             self._check_timer.set(now_ns + CHECK_INTERVAL_NS)
+
+    def _list_unretained(self) -> None:
+        """List the losses at a broker that had no status, unless it has never got one."""
+        if self._ports and self._retained and (self.connections > 1 or self._retained.had_status):
+            for stream in self._ports.unrestorable_streams():
+                self._ports.counts(stream).drop(DropReason.UNRETAINED, 0)
 
     def _set_minimum_qos(self) -> None:
         """While hang-ups are expected, only an acknowledgement shows that a value arrived and caused none."""
@@ -512,8 +523,9 @@ class MqttUplink:
             return False
         self._hangups.check(now_ns)
         if self._ports is not None:
-            is_subscribing = self._subscriptions.is_pending
-            self._retained_check.check(now_ns, self._ports.restore_events, is_subscribing=is_subscribing)
+            restore, is_subscribing = self._ports.restore_events, self._subscriptions.is_pending
+            if again := self._retained_check.check(now_ns, restore, is_subscribing=is_subscribing):
+                self._subscriptions.add(self._adapt_subscriptions(again), now_ns)
         self._set_minimum_qos()
         if self.session.state is State.CONNECTED and not self._messages.must_wait:
             self._rejections.retry_internal(self._messages.publish, now_ns)

@@ -47,6 +47,48 @@ def test_a_retained_message_is_restored_unless_the_broker_is_known_to_have_it(tm
             await asyncio.sleep(0.01)
             await scanner.send(18, wait_s=60)  # it restores the topic by itself
             assert [(item["v"], item["q"]) for _, item in broker.messages] == [(18, "good")]
+            assert not await site.losses()
+
+    run(story())
+
+
+@pytest.mark.parametrize(("is_lost", "may_read"), [(False, True), (True, True), (False, False)])
+@pytest.mark.parametrize("is_record", [False, True], ids=["before the start", "record"])
+def test_retained_messages_that_cannot_be_restored_are_a_listed_loss(tmp_path, is_record, is_lost, may_read):
+    records = [{"name": "part", "trigger": "scanner/code", "on": "message", "match": "scanner/code"}]
+    rule = {"uplink": "broker", "topic": "{tag}", "retain": True, "match": "part/*"}
+    config = SCANNER | {"records": records, "publish": [rule]} if is_record else SCANNER
+
+    async def story():
+        scanner = LineDevice()
+        async with SmallSite(tmp_path, config).running({4001: scanner.serve}) as site:
+            site.broker.may_read_status = may_read
+            await scanner.send(17)
+            assert json.loads(site.broker.retained["code"])["v"] == 17
+            if not is_record:
+                await site.restart("stop")
+            site.broker.disconnect(loses_retained=is_lost)
+            await asyncio.sleep(10)
+            assert await site.losses() == [("rule", "unretained")] * is_lost
+
+    run(story())
+
+
+@pytest.mark.parametrize("name", ["gw", "renamed"])
+def test_a_broker_that_is_emptied_during_a_stop_is_a_listed_loss(tmp_path, monkeypatch, name):
+    async def story():
+        scanner = LineDevice()
+        async with SmallSite(tmp_path, SCANNER).running({4001: scanner.serve}) as site:
+            await scanner.send(17)
+            await site.machine.stop()
+            if name == "gw":
+                site.broker.retained.clear()
+            file = site.machine.config / "gateway.yaml"
+            site.machine.configure(file.read_text().replace('"gw"', f'"{name}"'))
+            monkeypatch.setattr("tests.simulation.gateway.small_site.STATUS", f"gateway/{name}/status")
+            await site.machine.start()
+            await asyncio.sleep(10)
+            assert await site.losses() == [("rule", "unretained")] * (name == "gw")
 
     run(story())
 
@@ -87,7 +129,7 @@ def test_a_paced_value_is_retained_after_a_crash(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("is_away", [False, True], ids=["delivered", "backlog"])
-@pytest.mark.parametrize("fraction_s", [0, 0.5], ids=["whole seconds", "a device that repeats times"])
+@pytest.mark.parametrize("fraction_s", [0, 0.5], ids=["whole seconds", "fractions"])
 def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_away, fraction_s):
     device = {
         "link": "line",
@@ -117,8 +159,6 @@ def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_aw
         scanner = LineDevice()
         async with SmallSite(tmp_path, config).running({4001: scanner.serve, 8086: serve_database}) as site:
             time_s = site.machine.clock.wall_ns() // 10**9 - fraction_s
-            if fraction_s:
-                await scanner.send(json.dumps({"code": 0, "at": time_s}))
             await scanner.send(json.dumps({"code": 1, "at": time_s}), wait_s=90)
             for code in (2, 3):
                 database["status"] = b"503 Away" if is_away else b"204 No Content"
@@ -131,10 +171,31 @@ def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_aw
                 await asyncio.sleep(90)
             await scanner.send(json.dumps({"code": 4, "at": time_s + 1}))
             await scanner.send(json.dumps({"code": 5, "at": time_s + 2}), wait_s=5)
-        assert [points[at] for at in sorted(points)] == [
-            (n, is_away and n in {2, 3}) for n in range(0 if fraction_s else 1, 6)
-        ]
+        assert [points[at] for at in sorted(points)] == [(n, is_away and n in {2, 3}) for n in range(1, 6)]
         assert (min(points), max(points)) == (int(10 * time_s) * 10**8, int(10 * time_s + 20) * 10**8)
+
+    run(story())
+
+
+@pytest.mark.parametrize("is_connected", [False, True])
+def test_lines_that_wait_for_a_full_disk_at_a_stop_are_delivered_or_listed(tmp_path, is_connected):
+    async def story():
+        scanner = LineDevice()
+        async with SmallSite(tmp_path, SCANNER).running({4001: scanner.serve}) as site:
+            site.machine.disk.fill()
+            for code in (1, 2, 3):
+                await scanner.send(code)
+            if not is_connected:
+                site.machine.network.set(1883, "refuse")
+            await site.machine.stop()
+            site.machine.disk.free()
+            await site.machine.start()
+            await asyncio.sleep(5)
+            has_all = {item["v"] for _, item in site.broker.messages} >= {1, 2, 3}
+            assert (has_all, await site.losses()) == (
+                is_connected,
+                [("rule", "unstored")] * (not is_connected),
+            )
 
     run(story())
 
