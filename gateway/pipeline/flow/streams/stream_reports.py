@@ -327,16 +327,14 @@ class StreamReports:
     def lacks_events(self, stream: Stream) -> bool:
         """Return whether `restore_events` omits something: a record, or a tag that has no value."""
         feeds = self._feeds_by_stream.get(stream.name, ())
-        return any(layout in self._hub.supplied for layout, _ in feeds) or any(
-            not self._hub.image.has(layout)
-            or len(feed.reporter.columns)
-            > sum(
-                value is not None
-                for batch in self._batches_from_image(layout, feed.reporter.columns)
-                for value in batch.values
-            )
-            for layout, feed in self._event_feeds(stream)
-        )
+        if any(layout in self._hub.supplied for layout, _ in feeds):
+            return True
+        for layout, feed in self._event_feeds(stream):
+            columns = list(feed.reporter.columns)
+            batches = self._batches_from_image(layout, columns) if self._hub.image.has(layout) else ()
+            if sum(value is not None for batch in batches for value in batch.values) < len(columns):
+                return True
+        return False
 
     def _event_feeds(self, stream: Stream) -> list[tuple[Layout, ReportStream]]:
         events = self._event_layouts()
