@@ -64,7 +64,8 @@ def test_reader_misses_nothing_when_new_destination_combinations_appear() -> Non
 
 
 def test_fetching_one_document_decodes_few_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    bench = Bench(FaultyFileSystem())
+    journal = msgspec.structs.replace(SMALL.journal, segment_bytes=1 << 20)
+    bench = Bench(FaultyFileSystem(), settings=msgspec.structs.replace(SMALL, journal=journal))
     for number in range(400):
         bench.store.put(message(f"{number:0150}"), destinations=["lab"])
     bench.store.journal.commit()
