@@ -121,7 +121,7 @@ class Editions:
         )
 
     def brought_back(self, to_s: float = math.inf) -> set[str]:
-        """Return the field points that a rollback or a restore brought back, or that a restore readdressed."""
+        """Return the field points that a rollback or restore brought back, or a restore readdressed."""
         return {
             point
             for old, new in pairwise(self.during(0, to_s))
@@ -131,7 +131,8 @@ class Editions:
             or (
                 new.how == "restore"
                 and (
-                    old.wiring[point] != new.wiring[point] or old.point_at("", tag.name) not in {point, None}
+                    old.wiring.get(point) != new.wiring.get(point)
+                    or old.point_at("", tag.name) not in {point, None}
                 )
             )
         }
