@@ -1,4 +1,4 @@
-"""Decides how long a busy connection pauses between reads, and whether they share a commit. No I/O.
+"""Decides how long a busy connection pauses between reads. No I/O; times are monotonic.
 
 Each read costs several wake-ups and a disk commit, however few messages it has. A pause lets more of them
 share that cost, but must end before the broker's in-flight window is full, or it would limit the throughput.
@@ -24,7 +24,7 @@ _LONG_WINDOW_SHARE: Final = 0.6
 
 
 class ReadPacer:
-    """The pauses of one connection. Times are monotonic."""
+    """The pauses of one connection."""
 
     def __init__(self, now_ns: int) -> None:
         self._start_ns = now_ns
@@ -32,7 +32,6 @@ class ReadPacer:
         self._window = 0
         self._pause_ns = 0
         self._longest_ns = PAUSE_NS
-        self._largest_read = 0  # the messages that are expected during the longest pause
 
     def pause_ns(self, now_ns: int, *, count: int, size_bytes: int, unacknowledged: int) -> int:
         """Record a read of `count` messages, which `unacknowledged` includes. Return the pause, or 0."""
@@ -44,14 +43,9 @@ class ReadPacer:
             spacing_ns = elapsed_ns / self._count
             self._pause_ns = self._choose_pause_ns(spacing_ns)
             self._longest_ns = self._choose_longest_ns(spacing_ns)
-            self._largest_read = int(self._longest_ns / spacing_ns)
             self._start_ns, self._count, self._size_bytes = now_ns, 0, 0
             pause_ns = 2 * self._pause_ns  # one longer pause shows whether the window is larger
         return min(pause_ns, self._longest_ns) if pause_ns >= _SHORTEST_PAUSE_NS else 0
-
-    def can_share_commit(self, unacknowledged: int) -> bool:
-        """Return whether the link is very busy, and the broker's window has room for the next read."""
-        return self._longest_ns == LONG_PAUSE_NS and unacknowledged + self._largest_read <= self._window
 
     def _choose_longest_ns(self, spacing_ns: float) -> int:
         if spacing_ns > _VERY_BUSY_NS:

@@ -27,7 +27,6 @@ from gateway.kit.mqtt.backlog import LAG_MAX_NS, SETTLE_NS, Backlog
 from gateway.kit.mqtt.connection import TOO_SLOW, BrokerConnection
 from gateway.kit.mqtt.connection import NotPublished as NotPublished  # noqa: PLC0414 - raised by `publish`
 from gateway.kit.mqtt.connection import PublishUnconfirmed as PublishUnconfirmed  # noqa: PLC0414 - likewise
-from gateway.kit.mqtt.deferred_commit import DeferredCommit
 from gateway.kit.mqtt.read_pacer import ReadPacer
 from gateway.kit.mqtt.wire.events import Connected, Event, Message, RoundTrip
 from gateway.kit.mqtt.wire.packets import Will
@@ -118,7 +117,6 @@ class Subscriber:
         self._uncommitted = 0
         self._all_committed: Final = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
-        self._shared_commit: Final = DeferredCommit(sink)
         self._is_paused = False
         self._is_stopping = False
         self._allowance = float(self._model.max_rate)  # token bucket for one second
@@ -296,7 +294,6 @@ class Subscriber:
         self._committed.clear()
         self._uncommitted, self._is_paused = 0, False
         self._all_committed.set()
-        self._shared_commit.cancel()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -376,8 +373,7 @@ class Subscriber:
             backlog.on_reading_resumed(now_ns)
             self._endpoint.resume_reading()
         self._is_paused = must_pause
-        may_probe = backlog.is_probing or not self._shared_commit.is_pending  # each needs room in the window
-        if not must_pause and may_probe and backlog.poll(now_ns):
+        if not must_pause and backlog.poll(now_ns):
             self.session.round_trip(backlog, now_ns)
         if self._timer is None and (
             self._waiting or self._committed or backlog.lacks_proof or backlog.is_probing
@@ -418,14 +414,7 @@ class Subscriber:
                 self._uncommitted += len(pending)
                 self._acknowledger.enter(pending, {id(receipt): receipt for receipt in receipts}.values())
                 if self._uncommitted:
-                    self._request_commit()
-
-    def _request_commit(self) -> None:
-        """Have the journal commit now, unless the next read can share that without delaying the broker."""
-        if self._backlog.lacks_proof or not self._pacer.can_share_commit(self._backlog.unacknowledged):
-            self._sink.commit_soon()
-        else:
-            self._shared_commit.request()
+                    self._sink.commit_soon()
 
     def _without_oversized(self, messages: list[Message], deliveries: list[Delivery]) -> list[Delivery]:
         limit = self._model.max_message_bytes
@@ -467,7 +456,6 @@ class Subscriber:
             self._uncommitted -= len(messages)
         if not self._uncommitted:
             self._all_committed.set()
-            self._shared_commit.cancel()
         # not directly: this runs inside the journal's commit, or inside `_deliver_waiting`
         if self._timer is not None:
             self._timer.cancel()

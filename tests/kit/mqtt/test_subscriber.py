@@ -18,7 +18,6 @@ from gateway.kit.mqtt.wire.encode import encode
 from gateway.kit.mqtt.wire.properties import Properties
 from gateway.kit.mqtt.wire.terms import Version
 from gateway.kit.mqtt.wire.topics import covers
-from tests.conformance.virtual import disable_nagle
 from tests.kit.mqtt.subscriber_rig import Driver, ScriptedBroker, link_model, until
 from tests.support.declared_limits import reaches
 from tests.support.virtual_time import Outside, run
@@ -81,32 +80,6 @@ async def test_long_pauses_of_a_very_busy_link_leave_its_messages_live(window):
         await until(lambda: len(driver.deliveries) == len(payloads))
         assert driver.payloads == payloads
         assert not any(delivery.is_queued for delivery in driver.deliveries)
-
-
-@pytest.mark.integration
-@pytest.mark.parametrize(("window", "is_shared"), [(100, False), (500, True)])
-@virtual
-async def test_reads_share_a_commit_only_while_the_window_has_room(window, is_shared):
-    disable_nagle(asyncio.get_running_loop())
-    async with ScriptedBroker(window=window) as broker, Driver(broker.port, commit_s=None) as driver:
-        reads_per_commit = []
-
-        def commit():  # like a journal with a long commit interval
-            reads_per_commit.append(len(driver.receipts))
-            while driver.receipts:
-                asyncio.get_running_loop().call_later(0.001, driver.receipts.pop(0).commit)
-
-        driver.sink.commit_soon = commit
-        payloads = numbers(20_000)  # it takes some seconds to learn the window
-        for first in range(0, len(payloads), 20):
-            broker.publish(*payloads[first : first + 20])
-            await asyncio.sleep(0.01)
-            assert first - len(driver.deliveries) < 250
-        await asyncio.sleep(0.5)
-        assert (driver.payloads, broker.in_flight) == (payloads, {})
-        assert not any(delivery.is_queued for delivery in driver.deliveries)
-        shared = sum(reads > 1 for reads in reads_per_commit)
-        assert shared >= 10 if is_shared else not shared
 
 
 @pytest.mark.parametrize(("per_s", "longest_ms"), [(100, 0), (300, 0), (500, 20), (1000, 20), (2000, 50)])
