@@ -20,7 +20,7 @@ store:
     status: todo
     kind: defect
     risk: wrong
-    when: "A store reuses revisions if it comes back from a disk image, from the backups of several members, or a second time from one snapshot. A condition on a lost revision can then match another value, and a new watch from such a revision can miss the restore."
+    when: "A store reuses revisions if it comes back from a disk image, or if several members come back from their backups, or a second time from one snapshot. A condition on a lost revision can then match another value, and a new watch from such a revision can miss the restore."
     remedy: "After a restore, have programs read their keys again."
     why: "a program that has just read the restored store sends the same request, so only a position that also names the history could tell them apart"
   changes older than those in memory: {status: todo, kind: not-planned, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}

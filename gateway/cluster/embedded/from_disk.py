@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 import shutil
 import tempfile
 import time
@@ -15,7 +14,7 @@ import msgspec
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, Record, Snapshot
 from gateway.cluster.embedded.initialise import locked
 from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
-from gateway.cluster.embedded.restored_state import LOST_REVISIONS_MAX, as_restored
+from gateway.cluster.embedded.restored_state import as_restored
 from gateway.cluster.embedded.settings import GROUP
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.membership.state_loss import SavedRuns, runs_file
@@ -79,10 +78,7 @@ def read_store(member_dir: Path, scratch: Path) -> Store:
 
 
 def continue_as_restored(member_dir: Path, scratch: Path) -> None:
-    """Apply `as_restored` to a member from a backup, if it has never met another. Raises like `read_store`.
-
-    The number of skipped revisions is random, because the same backup may be restored again.
-    """
+    """Apply `as_restored` to a member from a backup that has never met another. Raises like `read_store`."""
     filesystem, birth = RealFileSystem(), _birth_in(member_dir)
     if (
         len(birth.first) > 1
@@ -91,7 +87,7 @@ def continue_as_restored(member_dir: Path, scratch: Path) -> None:
         return
     store, last, _ = _read_copy(member_dir, birth, scratch)
     if last.index and last.members.voters == (birth.member,):
-        state = as_restored(store, LOST_REVISIONS_MAX + secrets.randbelow(LOST_REVISIONS_MAX))
+        state = as_restored(store, is_alone=True)
         if (folder := member_dir / "snapshots").exists():
             shutil.rmtree(folder)
         Snapshots(folder, filesystem).save(GROUP, encode_snapshot(last, state))

@@ -135,7 +135,7 @@ def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> str:
     Terms start again, because the members may use another algorithm.
     """
     before, state = decode_snapshot(file.read_bytes())
-    state = as_restored(Store.decode(state))
+    state = as_restored(Store.decode(state), is_alone=len(voters) == 1)
     snapshot = Snapshot(before.index, 0, Members(tuple(sorted(voters))))
     snapshots.save(GROUP, encode_snapshot(snapshot, state))
     return origin_of(b"%d " % before.index + state)

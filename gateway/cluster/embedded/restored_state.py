@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from typing import Final
 
 from gateway.cluster.keyvalue.paused_rules import RESTORED
@@ -10,15 +11,17 @@ from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Request
 
-LOST_REVISIONS_MAX: Final = 10**9  # hundreds of restores stay below `BASE_STEP`
+_LOST_REVISIONS_MAX: Final = 10**9  # hundreds of restores stay below `BASE_STEP`
 
 
-def as_restored(store: Store, skipped: int = LOST_REVISIONS_MAX) -> bytes:
+def as_restored(store: Store, *, is_alone: bool) -> bytes:
     """Return the state with which a store continues after a restore. This changes `store`.
 
     Its revisions continue above those of the lost writes, so that no watch, condition or lease from that time
-    matches a new one. A site's keys count as outdated until it has reached another site.
+    matches a new one. Members must skip equally many; one that `is_alone` skips a random number, because its
+    backup may be restored again. A site's keys count as outdated until it has reached another site.
     """
     if store.range(SITES, end_of(SITES), limit=1):
         store.apply(store.applied_index, Request(0, Put(RESTORED, b"")))
-    return skip_revisions(store.encode(), skipped)
+    more = secrets.randbelow(_LOST_REVISIONS_MAX) if is_alone else 0
+    return skip_revisions(store.encode(), _LOST_REVISIONS_MAX + more)

@@ -104,11 +104,10 @@ engines:
   a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
   a retried deletion in a full etcd deletes no later value: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
   a retry of such a deletion at another gateway reports its result:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
-    when: "While etcd is full, a deletion that a client repeats at another gateway, or after a restart, may report `Changed` or that the key was not there, although the first attempt has deleted it. A transaction then executes the deletions of its other branch."
-    remedy: "Read the key after `Changed`, and use no `otherwise` branch while etcd is full."
+    when: "While etcd is full, a deletion that a client repeats at another gateway, or after a restart, may report `Changed` or that the key was not there, although the first attempt has deleted it."
+    remedy: "Read the key after `Changed`."
     why: "a full etcd cannot store the record that identifies a retry, so only the process that sent the deletion knows it"
   loading and moving at 10 Mbit/s: {status: done, proof: [tests/cluster/storage/move/test_slow_line.py]}
   deletions in a full NATS: {status: todo, kind: not-planned, why: "a deletion is a message in the log, and frees space only after two more snapshots"}

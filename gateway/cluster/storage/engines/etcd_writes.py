@@ -253,9 +253,10 @@ class IdempotentChange:
 
 
 def only_deletes(operation: Put | Delete | Transaction) -> bool:
-    """Return whether an operation sets no key in either branch."""
-    steps = (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)
-    return all(isinstance(step, Delete) for step in steps)
+    """Return whether an operation sets no key, and has no second branch that its own retry would execute."""
+    if not isinstance(operation, Transaction):
+        return isinstance(operation, Delete)
+    return not operation.otherwise and all(isinstance(step, Delete) for step in operation.then)
 
 
 def delete_request(layout: Layout, delete: Delete) -> m.DeleteRequest:

@@ -67,6 +67,9 @@ def test_a_full_etcd_allows_reads_and_deletions_also_after_a_restart(tmp_path: P
                 assert (copy.get(b"b") is None) == is_done
             with pytest.raises(Failure, match=r"etcd is full.*alarm disarm"):
                 await engine.change(Put(b"c", b"3"), WriteIdentity(session, 3))
+            either = Transaction((Check(b"b", revision=revision),), (Delete(b"b"),), (Delete(b"c"),))
+            with pytest.raises(Failure, match="etcd is full"):
+                await engine.change(either, WriteIdentity(session, 4))
 
     with EtcdMembers(tmp_path, quota_backend_bytes=3_000_000) as etcd:
         asyncio.run(run(etcd))

@@ -22,5 +22,5 @@ def restore_with_command(state: bytes) -> bytes:
         file.write_bytes(
             encode_snapshot(Snapshot(Store.decode(state).applied_index, 1, Members((1,))), state)
         )
-        _restore(file, snapshots, (1,))
+        _restore(file, snapshots, (1, 2, 3))  # a sole member's revisions would be random
     return decode_snapshot(snapshots.newest(GROUP))[1]
