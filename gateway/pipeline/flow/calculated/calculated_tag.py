@@ -46,7 +46,8 @@ class CalculatedTag:
         "edges", "events", "follows_changes", "gateway_time_ns", "has_missed_input",
         "has_own_scan", "has_scan", "has_scanned_dt", "held", "index", "is_discrete", "is_only_scanned",
         "is_outdated", "is_simple", "is_stateless", "is_unsettled", "joint", "lacks_events", "memory",
-        "order", "pick", "point", "saved", "slots", "tallied", "unseen", "uses_bounds", "wait_ns",
+        "order", "pick", "point", "remembers", "saved", "slots", "tallied", "unseen", "uses_bounds",
+        "wait_ns",
     )  # fmt: skip
 
     def __init__(
@@ -64,8 +65,8 @@ class CalculatedTag:
         self.is_only_scanned = False  # nothing but the scans of `joint` triggers it
         self.events: JointEvents | None = None  # set if it has several inputs that are not polled
         self.wait_ns = 0  # as in `events`, for a reload
-        # with its own scan class: the values and qualities of its inputs before the instant of `events`
-        self.held: tuple[tuple[Value, ...], tuple[Quality, ...]] = (), ()
+        self.held: Mapping[int, ValueAndQuality] = {}  # its inputs before the instant of `events`
+        self.remembers = point.is_stateful  # or it uses such a tag; complete only with `events`
         self.lacks_events = False  # a crash would lose those of the pending instant
         with_class = [isinstance(source, str) for source in point.sources]
         self.has_scan: Final = any(with_class)

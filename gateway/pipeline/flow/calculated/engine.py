@@ -9,7 +9,7 @@ A tag with inputs in several polled layouts waits for their scans, at most until
 An event of another layout or a scan class that triggers such a tag meanwhile does not wait: it sees the
 previous scans, which `JointTags` keeps. An event of a layout that the tag polls ends the wait, but an extra
 read joins it. Likewise, a tag whose inputs have device times can wait for their other events of the same
-time (`joint_events.py`), at most 1 s. Later events and a scan wait with it.
+time (`joint_events.py`), at most 1 s. Later readings wait with it.
 
 A *layout* is the fixed list of a device's tags that are read together; a batch has values of one layout.
 A *block* (`ResultBlock`) builds the batches of one layout of calculated tags. A *slot* is the index of an
@@ -40,7 +40,7 @@ from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.instants import NEVER_NS, Instant, event_at, instant_of, split_events
 from gateway.pipeline.flow.calculated.joint_events import PendingInstants
 from gateway.pipeline.flow.calculated.network import Network, report
-from gateway.pipeline.flow.calculated.slots import NEVER_READ
+from gateway.pipeline.flow.calculated.slots import NEVER_READ, SlotState
 from gateway.pipeline.flow.calculated.triggers import TOGETHER_SHARE, Dependants, InputLayout, JointTags
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
@@ -70,7 +70,6 @@ class Calculator:
         self._evaluator: Final = self.network.evaluator
         self._inputs: Final = self.network.inputs
         self._waiting: Final[dict[JointTags, None]] = {}  # the open ones
-        self._delayed: Final[dict[JointTags, None]] = {}  # those of them that wait only for events
         self._is_stopping = False
         self._due_ns: Final = {
             name: _next_ns(now_ns, plan.every_ns[name]) for name in self.network.scan_classes
@@ -95,15 +94,9 @@ class Calculator:
 
     def before(self, batch: Batch) -> Iterator[Batch]:
         """Yield the results of the unfinished instants to which a reading does not belong."""
-        if (self._waiting or self.pending.open) and (source := self._inputs.get(batch.layout)) is not None:
+        if self._waiting and (source := self._inputs.get(batch.layout)) is not None:
             is_event = batch.part is None and not _is_scan(batch)
-            for joint in [joint for joint in self._delayed if batch.layout in joint.layouts]:
-                if not self.pending.is_awaited(source, batch, joint):
-                    yield from self._finish(joint, batch.monotonic_ns)
-            if self.pending.open:
-                is_scan = bool(source.joints) and batch.part is None and not is_event
-                yield from self.pending.before(source, batch, is_scan=is_scan)
-            for joint in source.joints if self._waiting else ():
+            for joint in source.joints:
                 if joint.is_open and (is_event or batch.monotonic_ns >= joint.scan.end_ns):
                     yield from self._finish(joint, batch.monotonic_ns)
 
@@ -119,11 +112,13 @@ class Calculator:
         for joint in joints:
             if not joint.is_open:
                 joint.open()
+        read = source.rows_of(batch) if self.pending.open else ()
+        before = {slot: self._slots.state(slot) for _, slot in read}
         if batch.columns is None:
             if not _is_same(source.latest, batch):
                 self._slots.store(batch, source.slot_of.items())
             source.latest = batch
-            yield from self.network.calculate(source.dependants, instant)
+            yield from self._calculate(source.dependants, instant, before)
         else:
             source.latest, rows = None, source.rows_of(batch)
             pending = () if batch.source_time_ns is None else self.pending.add(source, batch)
@@ -131,7 +126,7 @@ class Calculator:
             if batch.part is not None:
                 yield from self._after_part(source, batch.part, {slot for _, slot in rows}, instant)
             if rows and (batch.part is None or (batch.part is ScanPart.NAMED and source.joints)):
-                yield from self._after_events(source, batch, instant)
+                yield from self._after_events(source, batch, instant, None if pending else before)
             if pending:
                 yield from self.pending.end_due(pending, batch.monotonic_ns)
                 if ends_ns := [joint.end_ns for joint in pending if joint.queue]:
@@ -140,10 +135,18 @@ class Calculator:
         if joints:
             source.is_silent = _is_lost(batch)
             yield from self._join(source, instant)
-        if self._delayed:
-            yield from self.finish_delayed(batch.monotonic_ns)
 
-    def _after_events(self, source: InputLayout, batch: Batch, instant: Instant) -> Iterator[Batch]:
+    def _calculate(
+        self, dependants: Dependants, instant: Instant, before: Mapping[int, SlotState] | None
+    ) -> Iterator[Batch]:
+        """`before` has the states that a reading has replaced, or is None if it is queued already."""
+        if before is None or not self.pending.open:
+            return self.network.calculate(dependants, instant)
+        return self.pending.calculate(dependants, instant, before)
+
+    def _after_events(
+        self, source: InputLayout, batch: Batch, instant: Instant, before: Mapping[int, SlotState] | None
+    ) -> Iterator[Batch]:
         affected, combined = source.affected_by(columns_of(batch)), source.dependants.combined
         if batch.part is not None:  # an extra read; `_after_part` has calculated the tags of one layout
             tags = [tag for tag in affected.tags if tag.joint is not None and tag.is_stateless]
@@ -152,7 +155,7 @@ class Calculator:
             affected = Dependants([tag for tag in affected.tags if tag.joint is None], affected.accumulators)
         if combined and not self.pending.open and len(affected.tags) * TOGETHER_SHARE >= len(combined.tags):
             combined.calculate()  # only for speed
-        return self.network.calculate(affected, instant)
+        return self._calculate(affected, instant, before)
 
     def _after_part(
         self, source: InputLayout, part: ScanPart, read: set[int], instant: Instant
@@ -172,18 +175,9 @@ class Calculator:
         """Add a scan to the instants that it shares with other layouts."""
         for joint in source.joints:
             if joint.scan.add(source, instant):
-                if self._is_stopping or not self.pending.delaying(joint):
-                    yield from self._finish(joint, instant.monotonic_ns)
-                    continue
-                self._delayed[joint] = None
-            if joint not in self._waiting:
+                yield from self._finish(joint, instant.monotonic_ns)
+            elif joint not in self._waiting:
                 self.wait_for(joint)
-
-    def finish_delayed(self, now_ns: int) -> Iterator[Batch]:
-        """Yield the results of the scans that have waited for an instant of events which has ended."""
-        for joint in list(self._delayed):
-            if not self.pending.delaying(joint):
-                yield from self._finish(joint, now_ns)
 
     def wait_for(self, joint: JointTags) -> None:
         """Finish an open instant at the end of its period, unless its scans arrive before."""
@@ -198,20 +192,15 @@ class Calculator:
             self.on_earlier_deadline()
 
     def _finish(self, joint: JointTags, now_ns: int) -> Iterator[Batch]:
-        self._delayed.pop(joint, None)
-        for used in [other for other in self._delayed if other.layouts < joint.layouts]:
-            yield from self._finish(used, now_ns)
-        yield from self.pending.end_for(joint.dependants.tags)
-        if joint.is_open:
-            self._waiting.pop(joint, None)
-            joint.is_open = False
-            yield from self.network.calculate(joint.dependants, joint.scan.close(now_ns))
+        self._waiting.pop(joint, None)
+        joint.is_open = False
+        before = self._slots.states_with(joint.before) if self.pending.open else None
+        return self._calculate(joint.dependants, joint.scan.close(now_ns), before)
 
     def stop_waiting(self, now_ns: int, *, only_overdue: bool = True) -> Iterator[Batch]:
         """Yield the results of the instants that lack scans or events."""
         pending = self.pending
         yield from pending.end_due(pending.open, now_ns) if only_overdue else pending.end(pending.open)
-        yield from self.finish_delayed(now_ns)
         for joint in sorted(self._waiting, key=lambda joint: len(joint.layouts)):
             if joint.is_open and (now_ns >= joint.scan.end_ns or not only_overdue):
                 yield from self._finish(joint, now_ns)
@@ -235,10 +224,8 @@ class Calculator:
         for name, due_ns in self._due_ns.items():
             if due_ns <= monotonic_ns:
                 self._due_ns[name] = _next_ns(monotonic_ns, self.plan.every_ns[name])
-                tags = self.network.scan_classes[name]
-                yield from self.pending.end_for(tag for tag in tags.tags if not tag.has_own_scan)
                 self.pending.follow(scan)
-                yield from self.network.calculate(tags, scan)
+                yield from self._calculate(self.network.scan_classes[name], scan, {})
         if monotonic_ns >= self._check_ns:
             self.pending.follow(scan)
             self._check_ns = monotonic_ns + STALE_CHECK_NS

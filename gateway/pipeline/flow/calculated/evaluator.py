@@ -85,16 +85,11 @@ class Evaluator:
 
     def _scan_held_inputs(self, tag: CalculatedTag, instant: Instant) -> None:
         """Calculate a tag at its own scan, without the events of a pending instant."""
-        scans = tag.joint.before if tag.joint is not None and tag.joint.is_open else _NOTHING_HIDDEN
-        before = {
-            slot: scans.get(slot, held)
-            for slot, held in zip(tag.slots, zip(*tag.held, strict=True), strict=True)
-        }
-        values, qualities = zip(*map(before.__getitem__, tag.slots), strict=True)
+        values, qualities = zip(*map(tag.held.__getitem__, tag.slots), strict=True)
         self._slots.set_gateway_time(tag.index)
         result = self._result(tag, values, qualities, instant)
         if tag.uses_bounds and result[1] & BAD:
-            self._alarms.set_result(tag, result, before)
+            self._alarms.set_result(tag, result, tag.held)
         else:
             self._slots.set_result(tag.index, *result)
         tag.is_outdated, tag.gateway_time_ns = True, instant.received_ns

@@ -3,9 +3,8 @@
 A tag with inputs in several layouts waits from the start. If an event arrives after its instant was
 calculated, any tag waits from then on for twice the time that this event needed.
 
-The events are stored at once, and only the calculation is pending. Further events join the queue of
-`JointEvents`, and are hidden while an earlier instant is calculated. A scan waits for the queue (see
-`JointTags`), and any other reading ends it first.
+The events are stored at once, and only the calculation is pending. Further events, scans and other readings
+join the queue of `JointEvents`, and are hidden while an earlier instant is calculated.
 """
 
 from __future__ import annotations
@@ -20,10 +19,11 @@ from gateway.core.point import Layout
 from gateway.core.quality import COMM_LOST
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.event_queue import WAIT_NS_MAX, Event, EventInstant, JointEvents
-from gateway.pipeline.flow.calculated.instants import NEVER_NS, Instant, dated_from, instant_of, is_state
-from gateway.pipeline.flow.calculated.network import Network, report
+from gateway.pipeline.flow.calculated.instants import Instant, dated_from, event_at, instant_of, is_state
+from gateway.pipeline.flow.calculated.network import Network
 from gateway.pipeline.flow.calculated.results import ResultBlock
-from gateway.pipeline.flow.calculated.triggers import ORDER, InputLayout, JointTags
+from gateway.pipeline.flow.calculated.slots import SlotState
+from gateway.pipeline.flow.calculated.triggers import ORDER, Dependants, InputLayout
 from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 WAIT_NS: Final = 100_000_000  # the shortest wait for the other events of an instant
@@ -51,7 +51,10 @@ class PendingInstants:
             behind.update({slot: frozenset([slot]) for slot in source.slot_of.values()})
             self._layout_of.update({} if source.every_ns else dict.fromkeys(source.slot_of.values(), layout))
         joints, of_slot = dict[frozenset[int], JointEvents | None](), dict[int, JointEvents]()
+        remembering = set[int]()
         for tag in self._network.tags:
+            tag.remembers |= not remembering.isdisjoint(tag.slots)
+            remembering.update([tag.index] if tag.remembers and not tag.has_own_scan else ())
             inputs = _union([behind[slot] for slot in tag.slots])
             behind[tag.index] = frozenset() if tag.has_own_scan else inputs
             if inputs not in joints:
@@ -91,44 +94,61 @@ class PendingInstants:
                     events.setdefault(joint, []).append(event)
         return events
 
-    def before(self, source: InputLayout, batch: Batch, *, is_scan: bool) -> Iterator[Batch]:
-        """Yield the results of the pending instants for which the readings of a batch cannot wait."""
-        if (events := self._events_of(source, batch)) is not None:
-            joints = [joint for joint in events if joint.queue and not joint.can_queue]
-            return self.end([joint for joint in joints if joint.accepting(events[joint]) is None])
-        columns = columns_of(batch) if batch.part is None else source.slot_of
-        slots = [source.slot_of[column] for column in columns if column in source.slot_of]
-        joints = [joint for slot in slots for joint in self._by_input.get(slot, ())]
-        return self.end([joint for joint in joints if not (is_scan and joint.delays_scans)])
-
-    def is_awaited(self, source: InputLayout, batch: Batch, scanned: JointTags) -> bool:
-        """Return whether a batch has further events of an instant for which a scan waits."""
-        events = self._events_of(source, batch) or {}
-        return any(joint in events and joint.accepting(events[joint]) for joint in self.delaying(scanned))
-
-    def delaying(self, scanned: JointTags) -> list[JointEvents]:
-        """Return the instants for which a complete scan waits: of its tags, or of those that they may use."""
-        return [joint for joint in self.open if joint.delays_scans and joint.layouts <= scanned.layouts]
-
     def add(self, source: InputLayout, batch: Batch) -> Collection[JointEvents]:
         """Add timed events to their instants, and return those. Call it before the events are stored."""
         by_joint, now_ns = self._events_of(source, batch) or {}, batch.monotonic_ns
-        joints = []
         for joint, events in by_joint.items():
             last = joint.last
             if last and last.has_missed(events, now_ns) and self._has_times(batch.layout):
                 wait_ns = min(max(2 * (now_ns - last.opened_ns), WAIT_NS), WAIT_NS_MAX)
                 _extend_wait(joint, by_joint, wait_ns)
+        joints = dict.fromkeys(filter(self._waits, by_joint))
         for joint, events in by_joint.items():
-            if self._waits(joint):
-                joints.append(joint)
-                joint.add(events, instant_of(batch))
+            if joint in joints:
+                own = joint.add(events, instant_of(batch))
+                if joint.inner_totals:
+                    affected = source.affected_by(columns_of(batch)).tags
+                    totals = [t for t in joint.inner_totals if t in affected and t.events not in joints]
+                    joint.keep(own, {tag.index: self._slots.state(tag.index) for tag in totals})
                 self.open[joint] = None
                 self._note_unsaved(joint)
             else:
                 read = {event.slot: event.time_ns for event in events}
                 joint.last = EventInstant(events[0].time_ns, now_ns, now_ns, instant_of(batch), read)
         return joints
+
+    def calculate(
+        self, dependants: Dependants, instant: Instant, before: Mapping[int, SlotState]
+    ) -> Iterator[Batch]:
+        """Like `Network.calculate`, for a reading without timed events. It has replaced `before`."""
+        joints = self.add_reading(dependants, instant, before)
+        self._network.evaluate(Dependants(dependants.tags, dependants.accumulators), instant)
+        yield from self.report(dependants.blocks, instant)
+        yield from self.end_due(joints, instant.monotonic_ns)
+
+    def add_reading(
+        self, dependants: Dependants, instant: Instant, before: Mapping[int, SlotState]
+    ) -> list[JointEvents]:
+        """Queue such a reading where instants are pending, before any tag is calculated for it."""
+        used = dict.fromkeys(tag.events for tag in (*dependants.tags, *dependants.accumulators))
+        joints = [joint for joint in used if joint is not None and joint.queue]
+        results = {t.index for t in dependants.tags if t.has_own_scan or t.events not in self.open}
+        for joint in joints:
+            states = {slot: self._slots.state(slot) for slot in results & joint.kept}
+            joint.add_reading(dependants, instant, {**states, **before})
+        return joints
+
+    def report(self, blocks: Iterable[ResultBlock], instant: Instant) -> Iterator[Batch]:
+        """Yield results. Only the last group of a layout that takes a scan reports all values."""
+        changes = event_at(instant.received_ns, instant.monotonic_ns, instant.cause)
+        for block in blocks:
+            is_behind = instant.kind is BatchKind.SCAN and any(
+                each.dependants and each.opened_ns <= instant.monotonic_ns and block in each.dependants.blocks
+                for joint in self.open
+                for each in joint.queue
+            )
+            if (batch := block.batch(changes if is_behind else instant)) is not None:
+                yield batch
 
     def _waits(self, joint: JointEvents) -> bool:
         if not joint.wait_ns and len(joint.layouts) > 1:
@@ -145,7 +165,7 @@ class PendingInstants:
         while first.checked < len(joint.reported):
             slot = joint.reported[first.checked]
             time_ns = self._slots.source_ns[slot]
-            is_behind = slot not in first.read and (time_ns is None or time_ns < first.time_ns)
+            is_behind = slot not in joint.replaced and (time_ns is None or time_ns < first.time_ns)
             is_lost = self._slots.qualities[slot] & COMM_LOST
             if is_behind and not is_lost and self._has_times(self._layout_of[slot]):
                 return False
@@ -161,18 +181,25 @@ class PendingInstants:
                 tag.lacks_events = lacks_events
                 self._network.evaluator.note_unsaved(tag, is_urgent=True)
 
-    def follow(self, other: Instant) -> None:
-        """Date the pending instants no earlier than one at which time advances their tags."""
-        for joint in self.open:
-            if joint.has_clock and joint.instant is not None:
+    def follow(self, other: Instant, joints: Iterable[JointEvents] | None = None) -> None:
+        """Date some pending instants no earlier than `other`: by default, those whose tags time advances."""
+        for joint in [joint for joint in self.open if joint.has_clock] if joints is None else joints:
+            if joint.instant is not None:
                 joint.instant = dated_from(joint.instant, other)
 
-    def end_for(self, tags: Iterable[CalculatedTag]) -> Iterable[Batch]:
-        """Return the results of the pending instants of some tags."""
-        return self.end([tag.events for tag in tags if tag.events is not None]) if self.open else ()
+    def overtake(self, name: str, other: Instant) -> None:
+        """Date the pending results of a tag no earlier than a result that has the gateway's time."""
+        if (tag := self._network.named.get(name)) and tag.events and tag.events.queue:
+            tag.gateway_time_ns = other.received_ns
+            self.follow(other, [tag.events])
 
-    def end_if(self, is_wanted: Callable[[CalculatedTag], bool]) -> Iterator[Batch]:
-        """Like `end_for`, for the tags that pass a test."""
+    def times_of(self, name: str) -> set[int]:
+        """Return the times of the events for which a tag is not calculated yet."""
+        joint = tag.events if (tag := self._network.named.get(name)) else None
+        return {time_ns for each in joint.queue for time_ns in each.read.values()} if joint else set()
+
+    def end_if(self, is_wanted: Callable[[CalculatedTag], object]) -> Iterator[Batch]:
+        """Yield the results of the pending instants of the tags that pass a test."""
         return self.end([joint for joint in self.open if any(map(is_wanted, joint.tags))])
 
     def end(
@@ -180,7 +207,7 @@ class PendingInstants:
     ) -> Iterator[Batch]:
         """Yield the results of the first instants while they are due, after the results that they use."""
         wanted = list(dict.fromkeys(joints))
-        while wanted := [joint for joint in wanted if joint.queue and is_due(joint)]:
+        while wanted := [j for j in wanted if j.queue and (j.queue[0].dependants or is_due(j))]:
             ending, known = wanted.copy(), set(wanted)
             for joint in ending:  # it grows
                 used = [other for other in _preceding(joint) if other not in known]
@@ -189,34 +216,50 @@ class PendingInstants:
             ending.sort(key=lambda joint: (_date(joint), len(joint.inputs)))
             for together in [list(group) for _, group in groupby(ending, key=_date)]:
                 yield from self._calculate(together)
+            wanted += [j for j in ending[len(wanted) :] if j.queue and j.queue[0].dependants]
 
     def _calculate(self, joints: Sequence[JointEvents]) -> Iterator[Batch]:
         read, later, blocks, instant = dict[int, int](), set[int](), set[ResultBlock](), None
         for joint in joints:
             if joint.instant is None or _preceding(joint):
                 continue
-            read |= joint.queue[0].read
+            first = joint.queue[0]
+            read, dependants = read | first.read, first.dependants or joint.dependants
+            self._keep_totals(joint, first, dependants)
             instant, joint.instant, earlier = joint.instant, None, joint.pop()
-            if earlier:
+            if joint.queue:
                 with self._network.rewound(earlier, joint.between, instant):
-                    self._network.evaluate(joint.dependants, instant)
+                    self._network.evaluate(dependants, instant)
                     joint.hold()
                 joint.instant = dated_from(joint.queue[0].newest, instant)
             else:
                 del self.open[joint]
-                self._network.evaluate(joint.dependants, instant)
+                self._network.evaluate(dependants, instant)
             self._note_unsaved(joint)
             later.update(earlier)
-            blocks.update(joint.dependants.blocks)
-        for result in report(sorted(blocks, key=ORDER), instant) if instant is not None else ():
+            blocks.update(dependants.blocks)
+        for result in self.report(sorted(blocks, key=ORDER), instant) if instant is not None else ():
             self.date(result, read, later)
             yield result
+
+    def _keep_totals(self, joint: JointEvents, first: EventInstant, dependants: Dependants) -> None:
+        """Keep the totals that an instant is about to change, for the groups that have yet to reach it."""
+        for outer in self.open if joint.with_state else ():
+            totals = [tag.index for tag in outer.inner_totals if tag in dependants.tags]
+            for each in outer.queue if totals else ():
+                if each.includes(first) and each.others.isdisjoint(totals):
+                    outer.keep(each, {slot: self._slots.state(slot) for slot in totals})
+                    break
 
 
 def _preceding(joint: JointEvents) -> list[JointEvents]:
     """Return the used groups whose first instant must be calculated before that of `joint`."""
-    is_last, time_ns = len(joint.queue) == 1, joint.queue[0].time_ns
-    return [used for used in joint.uses if used.queue and (is_last or used.queue[0].time_ns <= time_ns)]
+    is_last, first = len(joint.queue) == 1, joint.queue[0]
+    return [
+        used
+        for used in joint.uses
+        if used.queue and (is_last or used.queue[0].time_ns <= first.time_ns or first.includes(used.queue[0]))
+    ]
 
 
 def _extend_wait(joint: JointEvents, others: Iterable[JointEvents], wait_ns: int) -> None:
@@ -228,8 +271,9 @@ def _extend_wait(joint: JointEvents, others: Iterable[JointEvents], wait_ns: int
                 tag.wait_ns = wait_ns
 
 
-def _date(joint: JointEvents) -> tuple[int, int]:
-    return NEVER_NS if joint.instant is None else joint.instant.monotonic_ns, joint.queue[0].time_ns
+def _date(joint: JointEvents) -> tuple[int, int, bool]:
+    assert joint.instant is not None
+    return joint.instant.monotonic_ns, joint.queue[0].time_ns, joint.queue[0].dependants is not None
 
 
 def _union(sets: Sequence[frozenset[int]]) -> frozenset[int]:

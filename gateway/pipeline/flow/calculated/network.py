@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import islice
 from typing import Final, TypeAlias
 
 from gateway.core.batch import Batch
@@ -32,6 +33,7 @@ class Network:
         self.blocks: Final = [ResultBlock(layout, slots, n) for n, layout in enumerate(plan.layouts)]
         block_of = {slot: block for block in self.blocks for slot in block.places}
         self.tags: Final = [CalculatedTag(point, n, slots, block_of) for n, point in enumerate(plan.points)]
+        self.named: Final = {tag.point.shown.point.name: tag for tag in self.tags}
         self._stateful: Final = {tag.index: tag for tag in self.tags if tag.point.is_stateful}
         self.inputs: Final = {
             layout: InputLayout(layout, plan.every_ns.get(layout.scan, 0), slots) for layout in plan.read
@@ -47,8 +49,10 @@ class Network:
         polled = frozenset(layout for layout, source in self.inputs.items() if source.every_ns)
         reporting = frozenset(layout for layout in self.inputs.keys() - polled if not layout.is_of_spans)
         sources: dict[int, Collection[Source]] = {tag.index: tag.point.sources for tag in self.tags}
+        reported: dict[int, set[int]] = {}  # up to two of the inputs behind a slot that are not polled
         for layout, source in self.inputs.items():
             sources.update(dict.fromkeys(source.slot_of.values(), (layout,)))
+            reported.update({} if source.every_ns else {slot: {slot} for slot in source.slot_of.values()})
         stateless = self.evaluator.stateless
 
         def watch(tag: CalculatedTag, joint: JointTags) -> None:
@@ -65,7 +69,9 @@ class Network:
             if tag.has_own_scan:
                 changed_by = triggers.union(*[sources[slot] for slot in tag.slots]) - triggers
             scanned, timed = polled & changed_by, reporting & changed_by
-            if scanned and len(layouts := scanned | timed if len(timed) > 1 else scanned) > 1:
+            behind = set(islice({at for slot in tag.slots for at in reported.get(slot, ())}, 2))
+            reported[tag.index] = set() if tag.has_own_scan else behind
+            if scanned and len(layouts := scanned | timed if len(behind) > 1 else scanned) > 1:
                 if layouts not in self.joints:
                     self.joints[layouts] = JointTags(
                         {at: self.inputs[at] for at in layouts}, grid, self.slots
@@ -129,18 +135,24 @@ class Network:
     def rewound(
         self, earlier: Mapping[int, SlotState], between: Iterable[CalculatedTag], instant: Instant
     ) -> Iterator[None]:
-        """Let a block see earlier states of some inputs, also through the stateless tags `between`."""
+        """Let a block see earlier states of some slots, also through the stateless tags `between`."""
         slots, dates = self.slots, dict[CalculatedTag, int]()
         current, unreported = {slot: slots.state(slot) for slot in earlier}, set(slots.unreported)
         for slot, state in earlier.items():
             slots.restore(slot, state)
+        joints = {tag.joint for slot in earlier for tag in slots.users[slot]} if self.joints else ()
+        scans = {joint: joint.before for joint in joints if joint is not None and joint.is_open}
+        for joint, before in scans.items():
+            joint.before = before | {slot: earlier[slot][:2] for slot in before.keys() & earlier.keys()}
         for tag in between:
             is_affected = tag.is_outdated or not current.keys().isdisjoint(tag.slots)
-            if is_affected and tag.index not in slots.hidden:
+            if is_affected and tag.is_stateless and tag.index not in slots.hidden:
                 current[tag.index], dates[tag] = slots.state(tag.index), tag.gateway_time_ns
                 self.evaluator.calculate((tag,), instant, skips_pending=False)
         slots.unreported.intersection_update(unreported)
         yield
+        for joint, before in scans.items():
+            joint.before = before
         for slot, state in current.items():
             slots.restore(slot, state)
         for tag, date_ns in dates.items():

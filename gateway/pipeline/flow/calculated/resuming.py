@@ -138,7 +138,7 @@ def _continue_totals(calculator: Calculator, snapshot: StateSnapshot, now: Insta
     """Let running tags continue from the other gateway's totals, and yield the results."""
     network, slots, changed = calculator.network, calculator.network.slots, list[int]()
     # The partner's total may include the pending events already.
-    yield from calculator.pending.end_for(tag for tag in network.tags if snapshot.total_of(tag.point))
+    yield from calculator.pending.end_if(lambda tag: snapshot.total_of(tag.point))
     for tag in network.tags:
         total = snapshot.total_of(tag.point)
         if total is None or (value := saved_value(tag.point, total.count)) is None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from gateway.core.batch import Batch
@@ -107,6 +107,11 @@ class Slots:
         """Return all that the users of a slot see."""
         time = self.source_ns[slot], self.time_quality[slot]
         return self.values[slot], self.qualities[slot], *time, self.bounds.get(slot)
+
+    def states_with(self, earlier: Mapping[int, ValueAndQuality]) -> dict[int, SlotState]:
+        """Return the states of some slots, with earlier values and qualities."""
+        times, doubts = self.source_ns, self.time_quality
+        return {slot: (*shown, times[slot], doubts[slot], None) for slot, shown in earlier.items()}
 
     def restore(self, slot: int, state: SlotState) -> None:
         """Return to a `state`."""

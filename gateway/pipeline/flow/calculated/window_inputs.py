@@ -14,7 +14,9 @@ import msgspec
 from gateway.core.batch import Batch, columns_of
 from gateway.core.point import Layout
 from gateway.pipeline.flow.calculated.instants import Instant, event_at, instant_of
-from gateway.pipeline.flow.calculated.network import Network, report
+from gateway.pipeline.flow.calculated.joint_events import PendingInstants
+from gateway.pipeline.flow.calculated.network import Network
+from gateway.pipeline.flow.calculated.slots import SlotState
 from gateway.pipeline.flow.calculated.span_join import SpanJoin
 from gateway.pipeline.flow.calculated.triggers import ORDER, Dependants
 from gateway.pipeline.flow.calculated.virtual_plan import VirtualPlan
@@ -33,7 +35,7 @@ def without_span_grids(plan: VirtualPlan) -> VirtualPlan:
 class WindowInputs:
     """Takes the batches of spans and of combined windows. Its results must come back to `after`."""
 
-    def __init__(self, plan: VirtualPlan, network: Network) -> None:
+    def __init__(self, plan: VirtualPlan, network: Network, pending: PendingInstants) -> None:
         """`network` is that of `without_span_grids(plan)`."""
         self.join: Final = SpanJoin(plan)
         self.calculated: Final = frozenset(plan.layouts)
@@ -41,6 +43,8 @@ class WindowInputs:
         self.layouts: Final = plan.combined | {layout for layout in network.inputs if layout.is_of_spans}
         self._combined: Final = plan.combined
         self._network: Final = network
+        self._pending: Final = pending
+        self._replaced: Final[dict[Layout, dict[int, SlotState]]] = {}  # by the held results
         self._corrected: Final[set[int]] = set()  # slots whose users wait for `flush`
         self._per_span: Final = {  # the tags whose inputs are all results of spans, but of different ones
             tag
@@ -54,6 +58,8 @@ class WindowInputs:
         if layout in self.held:
             yield from self.release()
         is_first, rows = layout.is_of_spans and self.join.add(batch), source.rows_of(batch)
+        replaced = rows if self._pending.open else ()
+        self._replaced[layout] = {slot: self._network.slots.state(slot) for _, slot in replaced}
         self._network.slots.store(batch, rows)
         source.read_ns, source.is_stale = batch.monotonic_ns, False
         if is_first:
@@ -84,6 +90,10 @@ class WindowInputs:
         due = [(network.inputs[layout].dependants, self.held.pop(layout)) for layout in layouts]
         due.sort(key=lambda pair: pair[1].kind, reverse=True)  # a scan reports more than an event
         tags = {tag: instant for dependants, instant in due for tag in dependants.tags}
+        if due and self._pending.open:
+            before = {slot: state for layout in layouts for slot, state in self._replaced[layout].items()}
+            accumulators = list({tag: None for dependants, _ in due for tag in dependants.accumulators})
+            self._pending.add_reading(Dependants(sorted(tags, key=ORDER), accumulators), due[-1][1], before)
         for tag in sorted(tags, key=ORDER):
             network.evaluator.calculate((tag,), tags[tag])
             if repeats and tag in self._per_span and slots.source_ns[tag.index] is not None:
@@ -91,7 +101,7 @@ class WindowInputs:
         for dependants, instant in due:
             network.evaluate(Dependants((), dependants.accumulators), instant)
         for block, instant in {block: at for dependants, at in due for block in dependants.blocks}.items():
-            yield from report((block,), instant)
+            yield from self._pending.report((block,), instant)
 
     def flush(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the effects of corrections. Call it when the windows have published all that is due."""

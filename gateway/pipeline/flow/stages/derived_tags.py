@@ -89,7 +89,7 @@ class DerivedTags:
                 from gateway.pipeline.flow.calculated.window_inputs import WindowInputs, without_span_grids
 
                 self.calculated = create(without_span_grids(plan))
-                self._spans = WindowInputs(plan, self.calculated.network)
+                self._spans = WindowInputs(plan, self.calculated.network, self.calculated.pending)
             else:
                 self.calculated = create(plan)
             self.calculated.on_earlier_deadline = self._hub.arm
@@ -369,7 +369,6 @@ class DerivedTags:
         """Put the results that wait for further events of the same time: all, or those of one tag."""
         if self.calculated is not None and self.calculated.pending.open:
             self._put(self.calculated.pending.end_if(lambda tag: name in {None, tag.point.shown.point.name}))
-            self._put(self.calculated.finish_delayed(self._clock.monotonic_ns()))
             self._after_calculation()
 
     def finish_replays(self) -> None:

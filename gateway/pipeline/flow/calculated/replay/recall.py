@@ -10,6 +10,7 @@ from gateway.core.batch import Batch, BatchCause
 from gateway.core.quality import BAD, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.instants import Instant, event_at
+from gateway.pipeline.flow.calculated.joint_events import PendingInstants
 from gateway.pipeline.flow.calculated.memory import Sample
 from gateway.pipeline.flow.calculated.network import Network, report
 from gateway.pipeline.flow.conversion.expressions import ValueAndQuality
@@ -25,12 +26,16 @@ class PastStates(msgspec.Struct, frozen=True):
 
 
 def recall(
-    network: Network, past: Sequence[PastStates], now: Instant, partial: Collection[str]
+    network: Network,
+    pending: PendingInstants,
+    past: Sequence[PastStates],
+    now: Instant,
+    partial: Collection[str],
 ) -> list[Batch]:
     """Pass late events and then the current values to the tags with a memory.
 
     Return the late results, followed by the lasting changes. The totals among the tags `partial` become
-    `uncertain/partial` until a live value changes them.
+    `uncertain/partial` until a live value changes them. Pending instants follow all this.
     """
     slots, tags = network.slots, _tags_with_memory(network)
     times, doubts = slots.source_ns, slots.time_quality
@@ -41,6 +46,24 @@ def recall(
     slots.has_times, batches, touched = True, list[Batch](), set[int]()
     late = event_at(now.received_ns, now.monotonic_ns, BatchCause.HISTORY)
     marked = {tag for tag in tags if tag.point.is_total and tag.point.shown.point.name in partial}
+    remembering, overtaken = set(before), set[CalculatedTag]()
+
+    def recalculate(
+        among: Iterable[CalculatedTag], inputs: set[int], at: Instant, shown: set[int]
+    ) -> set[int]:
+        """A tag with pending instants sees the slots `shown`, and the others as they were before those."""
+
+        def update(tag: CalculatedTag) -> None:
+            if tag.events not in pending.open:
+                network.evaluator.calculate((tag,), at)
+                return
+            overtaken.add(tag)
+            held = {slot: state for slot, state in tag.held.items() if slot not in shown}
+            with network.rewound(slots.states_with(held), (), at):
+                network.evaluator.calculate((tag,), at, skips_pending=False)
+
+        return network.spread(inputs, update, among=among)
+
     for states in past:
         marked.update(tag for tag in tags if tag.is_partial)
         for name, state in (*states.others.items(), *states.changed.items()):
@@ -49,7 +72,7 @@ def recall(
         for slot in inputs:
             times[slot], doubts[slot] = states.time_ns, states.time_quality
         touched |= inputs
-        changed = _recalculate(network, tags, inputs, late)
+        changed = recalculate(tags, inputs, late, remembering | inputs | {slots.of[n] for n in states.others})
         for slot in changed:
             times[slot] = states.time_ns
         batches += report(dict.fromkeys(tag.block for tag in tags if tag.index in changed), late)
@@ -61,8 +84,12 @@ def recall(
         slots.set(slot, *state)
         slots.set_gateway_time(slot)  # so that no time has passed
     marked.update(tag for tag in tags if tag.is_partial)
-    _recalculate(network, tags, touched, now)
-    _recalculate(network, [tag for tag in tags if tag.is_stateless], _mark_partial(network, marked), now)
+    recalculate(tags, touched, now, remembering)
+    recalculate([tag for tag in tags if tag.is_stateless], _mark_partial(network, marked), now, remembering)
+    joints = {tag.events for tag in overtaken if tag.events is not None}
+    pending.follow(now, joints)
+    for joint in joints:
+        joint.forget_totals()
     for slot, (time_ns, doubt) in current_times.items():
         times[slot], doubts[slot] = time_ns, doubt
     slots.unreported.difference_update(before)
@@ -87,10 +114,6 @@ def _tags_with_memory(network: Network) -> list[CalculatedTag]:
         if not tag.has_own_scan and (tag.point.is_stateful or not tags.keys().isdisjoint(tag.slots)):
             tags[tag.index] = tag
     return list(tags.values())
-
-
-def _recalculate(network: Network, tags: Iterable[CalculatedTag], inputs: set[int], at: Instant) -> set[int]:
-    return network.spread(inputs, lambda tag: network.evaluator.calculate((tag,), at), among=tags)
 
 
 def _mark_partial(network: Network, totals: Collection[CalculatedTag]) -> set[int]:

@@ -56,9 +56,6 @@ class Replay:
         self._log = WaitingLog()
         self._dated: Batch | None = None  # the last result of an instant that has waited
         self._touched: Final[set[Leaf | Result]] = set()  # since `take_positions`, while a result is due
-        self._totals: Final = {
-            tag.point.shown.point.name: tag for tag in calculated.network.tags if tag.point.is_total
-        }
         origins = self.graph.origins
         calculated.network.evaluator.replays = lambda layout: layout in origins and origins[layout].replays
         calculated.pending.date = self._date_instant
@@ -147,7 +144,7 @@ class Replay:
         groups = {*self._due, *self._open, *self._uncounted}
         names = {counter.name for group in groups for counter in group.counters if counter.point.is_total}
         for name in sorted(names ^ self._unsettled):
-            tag = self._totals[name]
+            tag = self._calculated.network.named[name]
             tag.is_unsettled = name in names
             self._calculated.network.evaluator.note_unsaved(tag)
         self._unsettled = names
@@ -389,12 +386,14 @@ class Replay:
             or not ready.keys().isdisjoint(leaf.users)
         ]
         yield from self._release(ended, wall_ns, now_ns)
-        # A review would take the result of a pending instant for a missing one.
-        if names := {result.name for result in ready}:
-            yield from self._calculated.pending.end_if(lambda tag: tag.point.shown.point.name in names)
+        pending = {result: self._calculated.pending.times_of(result.name) for result in ready}
+        # The live results of the released values come first.
+        ready = {r: at_ns for r, at_ns in ready.items() if not pending[r] or r.leaves.isdisjoint(ended)}
         combined = {result: at_ns for result, at_ns in ready.items() if result.is_combined}
         if combined:
-            review = Review(self.graph, combined, self._replayed, self._calculated.plan.quality_aware)
+            review = Review(
+                self.graph, combined, self._replayed, self._calculated.plan.quality_aware, pending
+            )
             yield from self._publish(review.moments(), wall_ns, now_ns, counts_events=False)
         for result, oldest_ns in ready.items():
             del self._due[result]
@@ -430,9 +429,7 @@ class Replay:
 
     def _count(self, groups: Iterable[Result], wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Pass the pulses of group signals that the live calculation has missed to the tags with a memory."""
-        slots = self._calculated.network.slots
         for group in sorted(groups, key=lambda group: group.order):
-            yield from self._calculated.pending.end_for(slots.users[slots.of[group.name]])
             self._uncounted.remove(group)
             since_ns, group.track.uncounted_ns = group.track.uncounted_ns, None
             assert since_ns is not None
@@ -464,8 +461,8 @@ class Replay:
     ) -> Iterator[Batch]:
         if not (past or partial):
             return
-        yield from self._calculated.pending.end_if(lambda tag: tag.point.is_stateful)
-        for batch in recall(self._calculated.network, past, event_at(wall_ns, now_ns), partial):
+        calculated = self._calculated
+        for batch in recall(calculated.network, calculated.pending, past, event_at(wall_ns, now_ns), partial):
             if batch.is_late:
                 self._record_results(batch)
             yield batch
@@ -479,6 +476,7 @@ class Replay:
             batch.kind, batch.is_repeated, batch.recurrence = BatchKind.EVENT, True, Recurrence.STATE
             if track.changes[-1].state != track.live.state:
                 batch.source_time_ns, batch.received_ns, batch.monotonic_ns = None, wall_ns, now_ns
+                self._calculated.pending.overtake(result.name, event_at(wall_ns, now_ns))
             yield batch
 
 

@@ -56,13 +56,22 @@ class Review:
     """One pass over the changes. The caller publishes each moment before it takes the next."""
 
     def __init__(
-        self, graph: Graph, since_ns: Mapping[Result, int], replayed: set[int], aware: Collection[str]
+        self,
+        graph: Graph,
+        since_ns: Mapping[Result, int],
+        replayed: set[int],
+        aware: Collection[str],
+        pending: Mapping[Result, Collection[int]],
     ) -> None:
-        """`replayed` has the times of the new events, and `aware` is `VirtualPlan.quality_aware`."""
+        """`replayed` has the times of the new events, and `aware` is `VirtualPlan.quality_aware`.
+
+        `pending` has the times of the events whose live results are still to come.
+        """
         self._graph: Final = graph
         self._since_ns: Final = since_ns
         self._replayed: Final = replayed
         self._aware: Final = aware
+        self._pending: Final = pending
         self._results: Final = dict.fromkeys(with_inputs(since_ns))
         self._states: Final[dict[Node, Known]] = {}
 
@@ -96,7 +105,10 @@ class Review:
             self._graph.evaluate(users if events else (), states)
             results = {}
             for user, old in zip(users, before, strict=True):
-                if self._since_ns.get(user, time_ns + 1) <= time_ns and not user.leaves.isdisjoint(events):
+                is_due = (
+                    self._since_ns.get(user, time_ns + 1) <= time_ns and time_ns not in self._pending[user]
+                )
+                if is_due and not user.leaves.isdisjoint(events):
                     new = states[user]
                     if new is not None and new in sent.get(user, ()):
                         sent[user].remove(new)
