@@ -148,12 +148,13 @@ outstation as a server:
     remedy: "Keep the clocks of the devices and of the gateway synchronised."
     why: "an absolute time has no such flag; binary events use g51v2"
   several outstations on one link: {status: done, how: "tested with two opendnp3 masters on separate connections, and with the gateway's own master on one connection for both outstations", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/protocols/test_dnp3_outstation.py]}
-  every reset of a counter with `clear` is detected:
-    status: todo
-    kind: defect
+  a power cut that can hide the reset of a counter with `clear` is flagged: {status: done, proof: [tests/drivers/dnp3/test_dnp3_clearing.py::test_a_power_cut_is_flagged_if_it_can_hide_a_reset]}
+  every reset of such a counter is detected:
+    status: exempt
     risk: wrong
-    when: "If a device resets a counter around a power cut of the gateway, and passes the saved reading before it is read again, a served counter with `clear` is too low and has no flag."
-    remedy: "There is no remedy."
+    when: "If a device resets a counter without a flag, and passes the last reading before it is read again, a served counter with `clear` is too low and has no flag. After a power cut of the gateway, it has the flag unless the reading is over four times what it counts between freezes."
+    remedy: "Use a counter that the device never resets."
+    why: "the readings are the same as those of a counter that has only risen"
 
 master and outstation together:
   every event arrives and no control is executed twice, over links with loss, delay and disconnects: {status: done, how: "200 seeds in virtual time; only events without a CONFIRM are resent", proof: [tests/drivers/dnp3/test_dnp3_line.py]}

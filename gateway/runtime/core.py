@@ -447,7 +447,7 @@ class Core:
         self.hub.derived.finish_replays()
         await self.overrides.store_known_values()
         await self._calculated.close()
-        await self.server_events.save()
+        await self.server_events.close()
         self._store.flush()
 
     def is_drained(self) -> bool:

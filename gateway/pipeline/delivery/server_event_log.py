@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -49,7 +51,8 @@ class ServerEventLog:
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._latest: Mapping[str, Count] | None = None  # the file's latest value; None until it is read
-        self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
+        self._next_ns = clock.monotonic_ns()  # the first save records that more may be read
+        self._is_closed = False
         self._lock: Final = asyncio.Lock()
 
     def resettable_counters(self, blocks: Iterable[CounterBlock]) -> ResettableCounters:
@@ -89,7 +92,7 @@ class ServerEventLog:
         async with self._lock:
             counters, at_ns = self._hub.derived.counters, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
-            counts = counters.to_save(counters.with_frozen(frozen, clear=clear))
+            counts = self._to_save(counters.with_frozen(frozen, clear=clear))
             identities = {counters.identities[point] for point in points}
             await self._run_in_thread(partial(self._file.save_or_raise, dict(counts)))
             self._latest = counts
@@ -116,11 +119,20 @@ class ServerEventLog:
     async def save(self) -> None:
         """Save the current counter values if they have changed."""
         async with self._lock:
-            counts = self._hub.derived.counters.to_save()
+            counts = self._to_save()
             if counts != self._latest:
                 self._latest = counts
                 self._file.stage(dict(counts))
                 await self._run_in_thread(self._file.flush)
+
+    async def close(self) -> None:
+        """Save the last readings of this run, after polling has stopped."""
+        self._is_closed = True
+        await self.save()
+
+    def _to_save(self, counts: Mapping[str, Count] | None = None) -> dict[str, Count]:
+        saved = self._hub.derived.counters.to_save(counts)
+        return saved if self._is_closed else {key: replace(c, is_outdated=True) for key, c in saved.items()}
 
     def _frozen_now(self, point: str, at_ns: int) -> FrozenCounter:
         device, _, tag = point.partition("/")

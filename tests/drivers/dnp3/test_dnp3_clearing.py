@@ -171,3 +171,40 @@ def test_clear_is_rejected_if_it_cannot_be_persisted(tmp_path: Path, monkeypatch
         assert abs((await read(centre, 20))[1] - site.plant.counts[1]) <= 1
 
     run_with_server(tmp_path, work, exposed=EXPOSED)
+
+
+@pytest.mark.parametrize(
+    ("start", "is_cut", "flag"), [(0, True, Flag.DISCONTINUITY), (0, False, 0), (30_000, True, 0)]
+)
+def test_a_power_cut_is_flagged_if_it_can_hide_a_reset(
+    tmp_path: Path, start: int, flag: int, *, is_cut: bool
+) -> None:
+    site = OutstationSite(tmp_path, exposed=EXPOSED)
+    file = site.state / FILE
+
+    async def before() -> bytes:
+        site.plant.counts[1] = start
+        async with site.serving():
+            centre = ControlCentre(site)
+            await centre.start()
+            await centre.rest(10)
+            await centre.request(requests.freeze(clear=True))
+            await centre.rest(20)
+            return file.read_bytes()
+
+    async def after() -> list[int]:
+        async with site.serving():
+            centre, flags = ControlCentre(site), []
+            await centre.start()
+            for _ in range(2):
+                await centre.rest(3)
+                await centre.request(requests.freeze(clear=True))
+                flags.append((await read(centre, 21))[0])
+            return flags
+
+    saved = run(before())
+    if is_cut:
+        file.write_bytes(saved)
+    if flag:
+        site.plant.counts[1] = 15  # it has counted from 0 again, past the saved reading
+    assert run(after()) == [Flag.ONLINE | flag, Flag.ONLINE]

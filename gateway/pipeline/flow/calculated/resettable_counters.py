@@ -40,6 +40,7 @@ class Count(msgspec.Struct, frozen=True, kw_only=True):
     origin: str = ""  # of the device counter; another origin is another meter
     counted: int = 0  # since the last freeze
     pace: float = 0  # of the periods between freezes; see `next_pace`
+    is_outdated: bool = False  # it was saved before the end of its run, and nothing was read since
 
     @property
     def state(self) -> Meter | None:
@@ -68,7 +69,8 @@ class ResettableCounters:
     """Converts batches of device counters into batches of resettable counters. Does no I/O.
 
     The count follows the meter rule. Each step that is not plain is flagged `COUNTER_RESTARTED`, and so is
-    the next frozen value, unless the step has been undone sooner than the counter can count.
+    the next frozen value, unless the step has been undone sooner than the counter can count. So is the step
+    after a power cut, if it can hide a reset.
     """
 
     def __init__(
@@ -265,7 +267,7 @@ class ResettableCounters:
             )
             if block.jumps[index] and value < 0 and name not in block.falling:
                 base -= _SIGNED_RANGE  # a station's counter has passed 2^31
-        elif value == before.last and origin == count.origin and not is_marked:
+        elif value == before.last and origin == count.origin and not (is_marked or count.is_outdated):
             return value - base, 0
         else:
             if count.origin and origin != count.origin:
@@ -277,6 +279,8 @@ class ResettableCounters:
                     pace = max(pace, count.counted, value if meter.jumps > before.jumps else 0)
                     if is_within_pace(value - before.last, pace):
                         at_freeze = at_freeze[0], _NEVER_EXACT
+                if count.is_outdated and _may_have_restarted(count, before.last, value):
+                    has_jumped, at_freeze = True, (at_freeze[0], _NEVER_EXACT)
                 if is_marked:  # the device confirms the jump, so no later reading undoes it
                     meter = Meter(value, meter.offset, before.jumps + 1)
             base -= meter.offset - before.offset
@@ -292,6 +296,11 @@ class ResettableCounters:
             pace=pace,
         )
         return value - base, COUNTER_RESTARTED if has_jumped else 0
+
+
+def _may_have_restarted(count: Count, before: int, value: int) -> bool:
+    """Return whether a counter can have counted all of a reading in the time that a power cut has hidden."""
+    return not value or is_within_pace(value, max(count.pace, count.counted, value - before))
 
 
 def _corrections(meter: Meter | None) -> tuple[int, int]:
