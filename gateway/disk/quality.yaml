@@ -31,12 +31,13 @@ a start on a failed disk:
   alarms wait for a receiver that reconnects: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_alarms_outlast_a_lost_uplink_without_a_disk]}
   so do those of a pair, and those in flight when the connection breaks: {status: done, proof: [tests/features/redundancy/test_pair_failed_disk.py::test_alarms_wait_for_the_broker, tests/runtime/test_failed_disk_alarms.py::test_an_alarm_in_flight_is_sent_again_without_a_disk, tests/pipeline/flow/test_outbox_live_only.py::test_unstored_alarms_are_sent_until_they_are_confirmed]}
   totals show after the repair that they were set back: {status: done, proof: [tests/runtime/test_failed_disk.py::test_totals_that_were_set_back_are_uncertain_until_an_operator_accepts_them]}
-  so they do if the disk failed after an orderly stop, or on both gateways of a pair:
-    status: todo
-    kind: defect
+  so they do if both disks of a pair failed, or only the journal could record the failure: {status: done, proof: [tests/features/redundancy/test_pair_failed_disk.py::test_totals_that_no_gateway_could_save_are_uncertain_until_they_are_accepted, tests/runtime/test_failed_disk.py::test_a_failure_after_an_orderly_stop_is_known_if_any_file_can_record_it]}
+  so they do if the only disk failed after an orderly stop:
+    status: exempt
     risk: wrong
-    when: "Totals stay good although they lack what was counted on a failed disk, if it failed after an orderly stop or on both gateways of a pair."
+    when: "With `live_only`, if the only disk fails between an orderly stop and the next start, that run leaves no trace. After the repair, totals continue from the stop as good, without what that run published as `uncertain`."
     remedy: "For billing, use a counter that the device keeps."
+    why: "no byte on the disk differs from a gateway that was switched off for that time"
   commands connect although the state directory could not be created: {status: done, proof: [tests/system/test_start_on_failed_disk.py::test_commands_connect_although_the_state_directory_cannot_be_created]}
   the container starts on a read-only volume with live_only: {status: done, proof: [tests/cli/container/test_entry_point.py::test_live_only_starts_on_a_read_only_volume]}
   receivers of single changes also end with the right alarms:

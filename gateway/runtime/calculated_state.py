@@ -20,6 +20,7 @@ from gateway.runtime.store import Store
 from gateway.runtime.window_state import WindowState
 
 WITHHOLD_NS_MAX: Final = 100_000_000  # the default `commit`; a longer one would delay values noticeably
+_UNSAVED: Final = "totals unsaved"  # a position, because the journal may be on a disk that still works
 
 
 class CalculatedState(MonitoredPart):
@@ -48,6 +49,9 @@ class CalculatedState(MonitoredPart):
         self._may_count_unsaved = False
         self._lost: set[str] = set()  # the devices with their own times
         records = counters.read()
+        self._is_noted_unsaved = bool(store.journal.positions.get(_UNSAVED))
+        if self._is_noted_unsaved:
+            counters.set_behind(is_behind=True)
         saved_counts = with_gap_of_restore(continued(records, store.journal.positions))
         self._has_disk_failed = store.is_live_only
         if has_checkpoint(records):  # before this run replaces the positions of the previous one
@@ -64,10 +68,7 @@ class CalculatedState(MonitoredPart):
         """Return the state from which the hub's calculated tags and windows continue in a configuration."""
         saved, self._saved, positions, self._positions = self._saved, (), self._positions, {}
         self._has_totals = any(point.is_total for point in compiled.virtual.points)
-        # With `stop`, counting ends when the disk fails. In a pair, the partner has the totals.
-        self._may_count_unsaved = (
-            compiled.site.journal.on_failure == "live_only" and compiled.site.pair is None
-        )
+        self._may_count_unsaved = self._has_totals and compiled.site.journal.on_failure == "live_only"
         self._commit_with_results(compiled)
         self._hub.source_times.restore(saved)
         if compiled.site.pair is not None:  # the partner may have counted the step since these readings
@@ -128,7 +129,8 @@ class CalculatedState(MonitoredPart):
             self._has_disk_failed = True
             self._counters.suspect_disk(str(self._store.journal.failure))  # they may be on another disk
         if self.is_started:
-            self._counters.expect_final_save(is_expected=self._has_totals and self._may_count_unsaved)
+            self._counters.expect_final_save(is_expected=self._may_count_unsaved)
+            self._note_unsaved()
         self._commit_edges()
         lost = {outage.tag for outage in self._hub.source_times.outages()}
         if not lost <= self._lost:  # after a crash, a valid event must still follow the invalid one
@@ -137,6 +139,12 @@ class CalculatedState(MonitoredPart):
         self._counters.maintain(self._counts)
         self._refresh_quality()
         self.spans.maintain()
+
+    def _note_unsaved(self) -> None:
+        is_unsaved = self._may_count_unsaved and bool(self._counters.error)
+        if is_unsaved != self._is_noted_unsaved:
+            self._is_noted_unsaved = is_unsaved
+            self._store.journal.append_positions({_UNSAVED: b"1" * is_unsaved})
 
     def _refresh_quality(self) -> None:
         if not self._hub.is_blocked():
@@ -168,6 +176,7 @@ class CalculatedState(MonitoredPart):
         """Save the state a last time, after polling has stopped."""
         self.spans.follow_clock()
         await self._counters.close(self._counts)
+        self._note_unsaved()
         await self.spans.close()
 
     def _counts(self) -> list[Count]:

@@ -299,13 +299,14 @@ class Core:
         gatekeeper.groups.check_overlaps = self._overlaps.check_group
         gatekeeper.groups.has_overlaps = self._overlaps.has_overlaps
         make_counter_store = partial(CounterStore, clock=clock, run_in_thread=run_in_thread, launch=launch)
+        self.counters: Final = make_counter_store(CounterFile(filesystem, state))
         self._journal = store.journal
         self._calculated: Final = CalculatedState(
             hub=self.hub,
             store=store,
             clock=clock,
             gate=self.gate,
-            counters=make_counter_store(CounterFile(filesystem, state)),
+            counters=self.counters,
             spans=make_counter_store(CounterFile(filesystem, state, SPANS)),
         )
 

@@ -42,6 +42,7 @@ from gateway.pipeline.commands.interventions import InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.commands.submissions import IN_FLIGHT_WITH_REJECTED_MAX
 from gateway.pipeline.delivery import losses
+from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
@@ -482,6 +483,7 @@ class Gateway:
             ResumePositions: core.links.resume_positions().of_services(),
             ServicePositions: core.links.resume_positions().of_services(),
             Hub: core.hub,
+            CounterStore: core.counters,
             CommandDispatcher: core.commands,
             ManualOverrides: core.overrides,
             Deliveries: core.deliveries,

@@ -203,3 +203,30 @@ def test_totals_that_were_set_back_are_uncertain_until_an_operator_accepts_them(
                 assert "calculated tags" not in gateway._parts()
 
     run(main())
+
+
+@pytest.mark.parametrize(("pattern", "quality"), [("counters*", UNCERTAIN), ("*", GOOD)])
+def test_a_failure_after_an_orderly_stop_is_known_if_any_file_can_record_it(
+    tmp_path: Path, pattern: str, quality: Quality
+) -> None:
+    async def main() -> None:
+        site = FailingDiskSite(tmp_path)
+
+        def files() -> dict[Path, bytes]:
+            return {path: path.read_bytes() for path in site.state.rglob("*") if path.is_file()}
+
+        async with site.after_start():
+            pass
+        before = files()
+        site.disk.code, site.disk.pattern = errno.EROFS, pattern
+        async with site.running(exit_code=int(pattern == "*")):
+            await asyncio.sleep(10)
+            assert site.qualities() == {UNCERTAIN}
+        assert (files() == before) is (quality == GOOD)  # then the next run cannot know of this one
+        async with site.after_start():
+            assert site.qualities() == {quality}
+        (site.state / "counters.behind").unlink(missing_ok=True)
+        async with site.after_start():
+            assert site.qualities() == {GOOD}
+
+    run(main())

@@ -93,17 +93,31 @@ class CounterStore:
 
     def _note_setback(self, *, is_new: bool) -> None:
         """Set `setback` if the previous run, or an earlier one, has missed its final save."""
-        remedy = f"to accept that, delete {self._file.behind_path} and restart"
+        remedy = f"to accept that, delete {self._file.behind_path} (in a pair, on the active gateway)"
         try:
             if is_new:
                 self._file.mark_behind()
             elif not self._file.is_marked_behind():
+                self.setback = ""
                 return
         except OSError as error:
             self._is_setback_unrecorded, remedy = is_new, f"{error}; check the disk, then restart"
         self.setback = (
             f"their last save is missing after a disk failure, power cut, crash or restore; {remedy}"
         )
+
+    def set_behind(self, *, is_behind: bool) -> None:
+        """Begin or end the `setback`, as the journal or the partner's totals require. Blocks on a change."""
+        if is_behind == bool(self.setback):
+            return
+        if is_behind:
+            self._note_setback(is_new=True)
+            return
+        self.setback, self._is_setback_unrecorded = "", False
+        try:
+            self._file.unmark_behind()
+        except OSError as error:
+            _log.warning("totals will be uncertain again after a restart", extra={"reason": str(error)})
 
     def expect_final_save(self, *, is_expected: bool) -> None:
         """Set whether the next run has a `setback` unless `close` saves the counts.
@@ -154,6 +168,8 @@ class CounterStore:
 
     async def _save_in_background(self, counts: Counts) -> None:
         try:
+            if self.setback and not self._is_setback_unrecorded:  # the operator may have accepted it
+                self._note_setback(is_new=False)
             await self._save_in_slices(iter(counts()))
         finally:
             self._is_saving = False

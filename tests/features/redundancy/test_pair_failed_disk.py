@@ -10,6 +10,7 @@ import json
 import pytest
 
 from gateway.core.errors import StorageError
+from gateway.core.quality import GOOD, UNCERTAIN
 from tests.features.redundancy.rig import BROKER, PLC, SITE, PairRig
 from tests.support.virtual_time import run
 
@@ -77,5 +78,60 @@ def test_a_failed_start_is_published_without_changing_the_status_of_the_pair(tmp
             (message,) = (message for message in rig.messages if message.member == 2)
             assert message.topic == "gateway/north-2/status"
             assert json.loads(message.payload)["reason"].startswith("disk failure")
+
+    run(main())
+
+
+WITH_TOTAL = copy.deepcopy(LIVE_ONLY)
+WITH_TOTAL["devices"]["sums"] = {"tags": {"total": {"expr": "prev + 1 + 0 * plc/setpoint", "start": 0}}}
+
+
+def qualities(rig):
+    return [rig[member].gateway.hub.image.find("sums", "total").quality for member in (1, 2)]
+
+
+async def repair(rig, members):
+    for member in members:
+        await rig[member].kill()
+        rig[member].disk.write_error = 0
+    for member in members:
+        await rig[member].start()
+    await asyncio.sleep(30)
+
+
+@pytest.mark.parametrize("is_partner_stopped", [False, True])
+def test_totals_that_no_gateway_could_save_are_uncertain_until_they_are_accepted(
+    tmp_path, is_partner_stopped
+):
+    async def main():
+        async with PairRig(tmp_path, WITH_TOTAL) as rig:
+            await asyncio.sleep(10)
+            if is_partner_stopped:
+                await rig[2].stop()
+            rig[1].disk.write_error = rig[2].disk.write_error = errno.EIO
+            await asyncio.sleep(30)
+            await repair(rig, [1] if is_partner_stopped else [1, 2])
+            if is_partner_stopped:
+                rig[2].disk.write_error = 0
+                await rig[2].start()
+                await asyncio.sleep(10)
+            assert qualities(rig) == [UNCERTAIN, UNCERTAIN]
+            active = rig[rig.active()]
+            active.disk.unlink(active.state / "counters.behind")
+            await asyncio.sleep(65)
+            assert qualities(rig) == [GOOD, GOOD]
+
+    run(main())
+
+
+def test_totals_that_the_partner_has_kept_are_good_after_the_repair(tmp_path):
+    async def main():
+        async with PairRig(tmp_path, WITH_TOTAL) as rig:
+            await asyncio.sleep(10)
+            rig[1].disk.write_error = errno.EIO
+            await rig.until_active(2)
+            await repair(rig, [1])
+            assert qualities(rig) == [GOOD, GOOD]
+            assert not (rig[1].state / "counters.behind").exists()
 
     run(main())

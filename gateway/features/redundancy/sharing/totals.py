@@ -16,6 +16,7 @@ from gateway.features.redundancy.ports import Pair
 from gateway.features.redundancy.sharing.origins import NEW, WINDOWS, Origin, Origins, Winner, decide
 from gateway.features.redundancy.sharing.pair_clock import PairClock
 from gateway.features.redundancy.state_file import PairFile
+from gateway.pipeline.delivery.counters import CounterStore
 from gateway.pipeline.flow.calculated.counters import FILE, SPANS, Count, CounterFile
 from gateway.pipeline.flow.calculated.kept_counts import add_interim
 from gateway.pipeline.flow.calculated.snapshot import Cause, StateSnapshot, Total, by_identity
@@ -37,6 +38,7 @@ class Snapshot(msgspec.Struct, frozen=True):
     wall_ns: int  # by its `PairClock`
     totals: list[Total]
     origins: dict[str, Origin] | None = None  # without the new ones; None in a checkpoint of 0.3.0
+    is_behind: bool = False  # see `CounterStore.setback`
 
     def origin_of(self, tag: str) -> Origin:
         """Return the origin of a total."""
@@ -79,6 +81,7 @@ class SharedTotals:
         self._on_follow: Final = on_follow
         self._pair: Final = pair
         self._hub: Final = pair.ports.host(Hub)
+        self._counters: Final = pair.ports.host(CounterStore)
         self._clock: Final = pair.ports.clock
         self.file: Final = PairFile(pair, "totals", int)
         # when this gateway last had the pair's totals, by the clock of the gateway that was active
@@ -87,7 +90,7 @@ class SharedTotals:
         self._pair_clock.advance_to(self._current_ns)
         self._checkpoint: bytes | None = None
         self._checkpoint_seen_ns = self._due_ns = self._clock.monotonic_ns()
-        self._committed: list[tuple[Count, Origin]] = []
+        self._committed: list[tuple[Count, Origin, bool]] = []
         self._postponed: dict[str, int] = {}
         self._steps: dict[str, tuple[Total, float]] = {}  # the partner's totals, each with its last change
         counted = self._counted(_read_saved(pair, FILE))
@@ -135,7 +138,13 @@ class SharedTotals:
         origins = {total.count.tag: self.origins.of(total.count.tag) for total in totals}
         origins = {tag: origin for tag, origin in origins.items() if origin != NEW}
         return msgspec.msgpack.encode(
-            Snapshot(self._pair.spec.member, self._pair_clock.now_ns(), list(totals), origins)
+            Snapshot(
+                self._pair.spec.member,
+                self._pair_clock.now_ns(),
+                list(totals),
+                origins,
+                bool(self._counters.setback),
+            )
         )
 
     def _winners(self, state: Snapshot, is_newer: Callable[[str], bool]) -> tuple[list[Total], list[Total]]:
@@ -238,6 +247,8 @@ class SharedTotals:
         # An outdated value must not wait for the next scan, because it is about to become good.
         self._adopt_at_once(established if self._stopped_ns is None else [*established, *totals])
         self._resume(totals)
+        if state.is_behind or not self._conflicts:
+            self._counters.set_behind(is_behind=state.is_behind)
         self._on_follow()
         self._postponed, self._stopped_ns = postponed, None
         self.origins.has_met |= not self._conflicts
@@ -275,6 +286,8 @@ class SharedTotals:
 
         established, newer = self._winners(state, is_newer)
         self._adopt_at_once([*established, *(self._with_this_run(newer) if is_missed else newer)])
+        if state.member != spec.member and state.is_behind and newer:
+            self._counters.set_behind(is_behind=True)
         if state.member != spec.member and self.origins.may_lack_totals:
             self.origins.has_met = True
             for total in newer:  # the partner's copy must not win as established when it returns
@@ -300,8 +313,8 @@ class SharedTotals:
 
     async def commit(self) -> None:
         """Write a checkpoint if a total has changed. Raises `GatewayError`."""
-        own = self._own()
-        if counts := [(total.count, self.origins.of(tag)) for tag, total in own.items()]:
+        own, is_behind = self._own(), bool(self._counters.setback)
+        if counts := [(total.count, self.origins.of(tag), is_behind) for tag, total in own.items()]:
             self._current_ns = self._pair_clock.now_ns()
         if counts != self._committed and not self._pair.role.is_forced:
             if len(value := self._encode(own.values())) > VALUE_BYTES_MAX:

@@ -89,6 +89,11 @@ class CounterFile:
             self._filesystem.create(self.behind_path).close()
         self._filesystem.sync_directory(self.behind_path.parent)
 
+    def unmark_behind(self) -> None:
+        """Undo `mark_behind`. Raises `OSError`."""
+        if self.is_marked_behind():
+            self._filesystem.unlink(self.behind_path)
+
     def is_marked_behind(self) -> bool:
         """Return whether the operator has yet to delete the file of `mark_behind`. Raises `OSError`."""
         return self._exists(self.behind_path)
