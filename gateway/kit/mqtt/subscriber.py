@@ -405,7 +405,7 @@ class Subscriber:
             if now_ns - deliveries[0].monotonic_ns > LAG_MAX_NS:
                 deliveries = [msgspec.structs.replace(delivery, is_queued=True) for delivery in deliveries]
             try:
-                receipts = self._store(self._without_oversized(messages, deliveries))
+                receipts = self._store_or_skip(messages, deliveries)
             except StorageError as error:  # unacknowledged, so the broker sends them again
                 self._endpoint.drop(f"cannot store the messages: {error}")
                 self._acknowledger.is_closed = True
@@ -416,17 +416,17 @@ class Subscriber:
                 if self._uncommitted:
                     self._sink.commit_soon()
 
-    def _without_oversized(self, messages: list[Message], deliveries: list[Delivery]) -> list[Delivery]:
-        limit = self._model.max_message_bytes
+    def _store_or_skip(self, messages: list[Message], deliveries: list[Delivery]) -> list[Receipt]:
+        """Store the messages and skip those that are too large, all in their order."""
+        limit, start, receipts = self._model.max_message_bytes, 0, list[Receipt]()
         sizes = [message.skipped_bytes or len(message.payload) for message in messages]
-        if max(sizes) <= limit:
-            return deliveries
-        for message, size in zip(messages, sizes, strict=True):
+        for index, size in enumerate(sizes) if max(sizes) > limit else ():
             if size > limit:
-                self._skip(
-                    message.topic, f"found about {size} bytes, expected at most {limit}: raise max_message"
-                )
-        return [delivery for delivery, size in zip(deliveries, sizes, strict=True) if size <= limit]
+                receipts += self._store(deliveries[start:index])
+                reason = f"found about {size} bytes, expected at most {limit}: raise max_message"
+                self._skip(messages[index].topic, reason)
+                start = index + 1
+        return receipts + self._store(deliveries[start:])
 
     def _store(self, deliveries: list[Delivery]) -> list[Receipt]:
         try:

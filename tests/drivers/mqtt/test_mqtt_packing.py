@@ -7,7 +7,7 @@ from itertools import groupby, pairwise
 from operator import itemgetter
 from pathlib import Path
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from gateway.core.point import Priority
@@ -121,6 +121,7 @@ async def receive(folder, messages, split):
 
 
 @given(st.lists(MESSAGES, min_size=4, max_size=25), st.lists(st.floats(0, 1), max_size=6))
+@example([(0, message, {"qos": 1}) for message in (("in/online", "online"), ("in/plain", "x" * 999))], [])
 def test_any_packing_gives_the_same_results(messages, cuts):
     def results_of(split):
         with tempfile.TemporaryDirectory() as folder:
