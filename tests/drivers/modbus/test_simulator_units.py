@@ -215,3 +215,10 @@ def test_holding_or_releasing_an_unknown_tag_raises_key_error() -> None:
         units.hold("d/b", 1)
     with pytest.raises(KeyError, match="d/b"):
         units.release("d/b")
+
+
+def test_a_shift_moves_reads_and_writes() -> None:
+    unit = build_units("x: {at: 'hr:100', type: uint16, write: {}}", time=Time(), more=", shift: 5").units[5]
+    assert unit.write_registers(105, b"\x00\x07") is None
+    assert (unit.read(T, 105, 1), unit.current_value("d/x")) == (b"\x00\x07", 7)
+    assert unit.read(T, 100, 1) is unit.read(T, 0, 1) is ExceptionCode.ILLEGAL_DATA_ADDRESS

@@ -81,15 +81,18 @@ class Registers:
         second: Callable[[], float],
         fills_holes: bool = False,
         filled: Iterable[tuple[Table, int, int]] = (),
+        shift: int = 0,
     ) -> None:
         """`second()` returns the simulation time in discrete steps, so that values read together are
         consistent.
 
-        `filled` lists ranges (table, start, end) in which unused addresses read as 0.
+        `filled` lists ranges (table, start, end) in which unused addresses read as 0. Clients find everything
+        `shift` addresses later.
         """
         all_items, spans = list(items), list(filled)
         self.items: Final = {item.point.name: item for item in all_items}
         self._second: Final = second
+        self._shift: Final = shift
         self._decoders: Final[dict[str, Decoder]] = {}  # by item name
         self._tables: Final = {
             table: _TableStorage(
@@ -105,8 +108,9 @@ class Registers:
 
     def read(self, table: Table, start: int, count: int) -> bytes | ExceptionCode:
         """Return registers in wire format, packed bits, or an exception code."""
+        start -= self._shift
         sheet, end = self._tables[table], start + count
-        if end > sheet.size or not all(sheet.is_mapped[start:end]):
+        if start < 0 or end > sheet.size or not all(sheet.is_mapped[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         second = self._second()
         for item in sheet.within(start, end):
@@ -131,7 +135,7 @@ class Registers:
         if not item.is_held:
             return item.motion(item.updated_s)
         count = item.end - item.start
-        data = self.read(item.table, item.start, count)
+        data = self.read(item.table, item.start + self._shift, count)
         assert isinstance(data, bytes)  # an item's own registers always exist
         if name not in self._decoders:
             self._decoders[name] = compile_block(
@@ -151,9 +155,9 @@ class Registers:
         item.is_held, item.updated_s = False, -1.0
 
     def _write(self, table: Table, start: int, data: bytes) -> ExceptionCode | None:
-        sheet = self._tables[table]
+        sheet, start = self._tables[table], start - self._shift
         end = start + len(data) // sheet.width
-        if end > sheet.size or not all(sheet.is_writable[start:end]):
+        if start < 0 or end > sheet.size or not all(sheet.is_writable[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         for item in sheet.within(start, end):
             if not item.is_held:  # the unwritten part of a value keeps its current contents

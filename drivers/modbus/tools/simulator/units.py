@@ -118,6 +118,7 @@ def make_units(
             second=second,
             fills_holes=fills_holes,
             filled=_read_together(device),
+            shift=model.shift,
         )
         names[model.unit] = device.name
     return Units(units, names)

@@ -27,4 +27,7 @@ def sources_without_zone(spec: DocumentsSpec, types: Mapping[str, DocumentKind])
 
 
 def _needs_zone(kind: DocumentKind | None) -> bool:
-    return kind is not None and kind.time_to("2026-01-31T08:00") == "2026-01-31"
+    try:
+        return kind is not None and kind.time_to("2026-01-31T08:00") == "2026-01-31"
+    except ValueError:  # no map can write this type, which the map's own check reports
+        return False
