@@ -52,7 +52,7 @@ class DistinctTimes:
         self.has_coarse_times = False  # there was an event of such a device, or with a device time
         self.epoch_after_crash = 0  # this run's, if the last times of the previous run are unknown
         self.crashes = 0  # of all earlier runs
-        self._first_ns: Final[dict[Hashable, int]] = {}  # by series: its first such time in that case
+        self._unknown_ns: Final[dict[Hashable, int]] = {}  # by series: the newest time that it may have had
         self._last: Final[dict[Hashable, UsedTimes]] = {}
         self._newest_ns: Final[dict[tuple[str, str], int]] = {}  # by stream and device, of `_last`
         # By stream and device: the last events, if they share a time and an offset. `_last` may lack them.
@@ -117,7 +117,8 @@ class DistinctTimes:
         if (uniform := self._uniform.get(key)) is not None:
             last, times_ns, offsets_ns = uniform
             if common_ns is not None and last.layout is batch.layout and last.columns == batch.columns:
-                if common_ns > times_ns[0] and (source_ns is None or not batch.quality):
+                is_alike = source_ns is None or (not batch.quality and batch.recurrence == last.recurrence)
+                if common_ns > times_ns[0] and is_alike:
                     kept = TIMES_MAX - 1  # these times ascend, so they need no `_fold`
                     self._uniform[key] = batch, (common_ns, *times_ns[:kept]), _fold((0, *offsets_ns))
                     return batch
@@ -167,19 +168,20 @@ class DistinctTimes:
             is_old = is_event and source_ns is not None and bool(quality & STALE)
             is_new = is_event and (source_ns is None or not item_at(batch.recurrence, row))
             is_coarse = is_old or (is_new and source_ns is not None)
+            earlier = self._last.get(series, _UNUSED)
             offset_ns = self.offset_ns(
                 series, time_ns, (value, quality), is_event=is_new, may_be_stored=is_old, is_coarse=is_coarse
             )
             if is_new and (source_ns is not None or point.device in self.repeating_devices):
                 self.has_coarse_times = True
-                may_collide = source_ns is not None or batch.epoch != self.epoch_after_crash
-                if (
-                    self.epoch_after_crash
-                    and may_collide
-                    and time_ns <= self._first_ns.setdefault(series, time_ns)
-                ):
-                    offset_ns = self._pass_earlier_runs(series)
-                    if batch.epoch != self.epoch_after_crash:  # it may be stored, with another offset
+                is_resent = batch.epoch != self.epoch_after_crash
+                if self.epoch_after_crash and (source_ns is not None or is_resent):
+                    # Whatever was confirmed before the crash is dated before the first event arrived.
+                    unknown_ns = self._unknown_ns.setdefault(series, max(time_ns, batch.time_ns()))
+                    is_forgotten = offset_ns > 0 and time_ns not in earlier.times_ns[: TIMES_MAX - 1]
+                    if time_ns <= unknown_ns or is_forgotten:
+                        offset_ns = self._pass_earlier_runs(series)
+                    if is_resent and offset_ns >= _RUN_NS:  # it may be stored, with another offset
                         repeats.add(row)
             times.append(time_ns + offset_ns if offset_ns else source_ns)
             if offset_ns:

@@ -39,11 +39,12 @@ uplink:
   equal timestamps with many others between them: {status: done, proof: [tests/uplink/influx/test_distinct_times.py::test_an_event_replaces_none_whose_time_is_forgotten]}
   equal timestamps across a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
   a burst of messages across a crash: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_crash_within_a_burst_of_messages_replaces_none_of_them]}
-  other equal timestamps across a crash:
+  late events across a crash: {status: done, proof: [tests/uplink/influx/test_distinct_times.py::test_a_crash_replaces_no_event_and_repeats_none_without_a_mark]}
+  other equal timestamps across a crash or a takeover:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB replaces an event with a later one of the same tag and timestamp, if both a crash and then an event with an older timestamp came between them. An event that followed eight newer ones can be stored twice, nanoseconds apart, if a crash or takeover repeats it."
+    when: "InfluxDB can replace an event with a later one of the same tag and timestamp, or store a late event twice, nanoseconds apart and unmarked: after a takeover, after a crash that a restart or a change of the uplink follows, or after a crash if the device's clock is ahead."
     remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
     why: "only a stop saves the last times, and an offset for every value would make each redelivery a second point"
   shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}

@@ -170,9 +170,10 @@ def test_events_with_one_timestamp_are_all_stored_across_crashes(tmp_path, is_aw
                 await site.machine.start()
                 await asyncio.sleep(90)
             await scanner.send(json.dumps({"code": 4, "at": time_s + 1}))
-            await scanner.send(json.dumps({"code": 5, "at": time_s + 2}), wait_s=5)
+            now_s = site.machine.clock.wall_ns() // 10**9 + 1
+            await scanner.send(json.dumps({"code": 5, "at": now_s}), wait_s=5)
         assert [points[at] for at in sorted(points)] == [(n, is_away and n in {2, 3}) for n in range(1, 6)]
-        assert (min(points), max(points)) == (int(10 * time_s) * 10**8, int(10 * time_s + 20) * 10**8)
+        assert (min(points), max(points)) == (int(10 * time_s) * 10**8, now_s * 10**9)
 
     run(story())
 

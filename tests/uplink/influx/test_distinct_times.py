@@ -1,10 +1,10 @@
 """The shortcuts for events that share a time give the same result as checking each value."""
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
-from gateway.core.batch import Batch, BatchKind
+from gateway.core.batch import Batch, BatchKind, Recurrence
 from gateway.core.quality import GOOD, SPAN_START, STALE, UNCERTAIN
 from gateway.uplink.influx.distinct_times import TIMES_MAX, DistinctTimes
 from tests.pipeline.flow.hub_rig import layout
@@ -75,6 +75,50 @@ def test_an_event_replaces_none_whose_time_is_forgotten(late):
         written += [row[3] for row in batch.rows()]
     assert written[: len(ascending)] == ascending
     assert len(set(written)) == len(written)
+
+
+def write_events(points, events, *, crashes):
+    """Write (number, device time, epoch) as the run after some crashes does. Event N arrives at time N."""
+    times = DistinctTimes()
+    times.crashes, times.epoch_after_crash = crashes, crashes and crashes + 1
+    for number, time, epoch in events:
+        marks = {"received_ns": number * 10**9, "source_time_ns": time * 10**9, "epoch": epoch}
+        event = Batch(layout=LAYOUTS[0], columns=(0,), values=(number,), kind=BatchKind.EVENT, **marks)
+        ((_, _, quality, time_ns),) = times.separate("s", event).rows()
+        points[time_ns] = number, quality
+
+
+@given(
+    st.lists(st.sampled_from([0, 0, 0, 1, 2, 9, 12]), min_size=3, max_size=30),
+    st.lists(st.integers(0, 30), min_size=3, max_size=3).map(sorted),
+)
+@example([0, 2, 2], [1, 1, 1])  # an older event, and then a time from before the crash
+@example([0] * 20 + [12], [1, 21, 21])  # a repeated event that follows many newer ones
+def test_a_crash_replaces_no_event_and_repeats_none_without_a_mark(delays, limits):
+    confirmed, written, accepted = limits
+    events = [(20 + n, 20 + n - delay, 1 + (n >= accepted)) for n, delay in enumerate(delays)]
+    points = {}
+    write_events(points, events[:written], crashes=0)
+    assert all(quality == GOOD for _, quality in points.values())
+    write_events(points, events[confirmed:], crashes=1)
+    assert {number for number, _ in points.values()} == {number for number, _, _ in events}
+    good = [number for number, quality in points.values() if quality == GOOD]
+    assert len(set(good)) == len(good)
+    assert set(good) >= {number for number, _, epoch in events if epoch == 2}
+
+
+def test_a_crash_moves_only_the_first_event_of_a_punctual_backlog():
+    points = {}
+    write_events(points, [(n, n, 1) for n in range(1, 30)], crashes=1)
+    assert list(points.items())[1:] == [(n * 10**9, (n, GOOD)) for n in range(2, 30)]
+
+
+def test_an_older_state_after_a_crash_does_not_let_an_event_replace_another():
+    times = DistinctTimes()
+    times.crashes, times.epoch_after_crash = 1, 2
+    event = {"layout": LAYOUTS[0], "columns": (0,), "values": (1,), "kind": BatchKind.EVENT, "epoch": 2}
+    times.separate("s", Batch(**event, received_ns=900, source_time_ns=5, recurrence=Recurrence.STATE))
+    assert times.separate("s", Batch(**event, received_ns=901, source_time_ns=7)).source_time_ns != 7
 
 
 def test_a_stale_copy_after_a_restart_does_not_replace_the_stored_point():
