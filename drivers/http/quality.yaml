@@ -29,12 +29,8 @@ webhooks:
   a retry across a restart is dropped or marked: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_webhook_request_is_recognised_after_a_restart]}
   a retry is marked although the disk was full when the gateway stopped: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_retry_is_marked_although_a_full_disk_has_stored_nothing]}
   a request that a failed disk cannot store is marked: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_request_that_a_failed_disk_cannot_store_is_good_only_once]}
-  a retry is marked although the disk could not even create an empty file:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the disk fills up during a webhook request and the gateway crashes at once, or it runs on a failed disk with `on_failure: live_only`, the request's values are published without a trace on the disk. After a restart, the sender's retry has no mark."
-    remedy: "Send a serial number for a [unique column](../send/databases.md#one-row-per-message)."
+  a request is published from a full disk only once it has left a trace: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_a_request_is_not_published_from_a_full_disk_before_it_has_left_a_trace]}
+  requests are marked while the gateway runs without its disk: {status: done, proof: [tests/simulation/gateway/test_repeated_messages.py::test_requests_to_a_gateway_that_runs_without_its_disk_are_good_only_once]}
   a retry without a key is marked if the network has lost the response: {status: done, proof: [tests/drivers/http/test_http_webhook.py::test_a_retry_is_marked_if_the_network_has_lost_the_response]}
   duplicates of a retry without a key, after a lost response:
     status: exempt

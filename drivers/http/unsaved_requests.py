@@ -1,6 +1,6 @@
 """Marks the webhook requests whose values a full disk has not taken, with one empty file for each.
 
-Such values are published without being stored, and the request's resume position is not stored either.
+Only then are such values published, since neither they nor the request's resume position are stored.
 """
 
 from __future__ import annotations
@@ -47,6 +47,11 @@ class UnsavedRequests:
             self._receipts[name] = receipt
             self._is_due.set()
 
+    def lacks_marks(self) -> bool:
+        """Return whether a crash would leave no trace of some request."""
+        names = self._uncommitted()
+        return bool(names) and not self._files.has_on_disk(names)
+
     async def run(self, is_blocked: Callable[[], bool]) -> None:
         """Update the marks while storage is blocked, and when cancelled. A working disk gets none."""
         try:
@@ -79,5 +84,5 @@ class UnsavedRequests:
         except OSError as error:
             if not self._has_failed:
                 facts = {"link": self._link, "reason": str(error)}
-                _log.warning("the retry of a request may not be marked after a restart", extra=facts)
+                _log.warning("cannot mark a request that is not on disk", extra=facts)
             self._has_failed = True

@@ -32,7 +32,7 @@ from gateway.aio.transport.pump import Traffic
 from gateway.config.parsing.scalars import clip
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.contracts.resume import ResumePositions
+from gateway.core.contracts.resume import RequestPositions, ResumePositions
 from gateway.core.driver import CompiledLink, LinkReport, LinkState
 from gateway.core.errors import LinkError
 from gateway.core.health.wire_counts import WireCounts
@@ -44,6 +44,7 @@ from gateway.kit.ignored_input import IgnoredInput
 from gateway.kit.messages.decoders import Decoders
 from gateway.kit.messages.payloads import PayloadError
 from gateway.kit.messages.pushing_device import PushingDevice
+from gateway.kit.messages.redeliveries import mark_possible_repeats
 from gateway.kit.messages.selection import TooLargeError
 
 # Limit (HTTP driver): Time that a webhook request waits for its values to reach the disk.
@@ -102,7 +103,7 @@ class Webhook(ReadOnlyDriver):
         self._counts: Final = Counter[str]()
         self._receipts: dict[int, Receipt] = {}  # those of all requests that may be uncommitted, by identity
         self._retries: Final = Retries(clock.wall_ns())
-        self._positions: ResumePositions | None = None
+        self._positions: RequestPositions | None = None
         self._unsaved: UnsavedRequests | None = None
         self._knows_earlier_requests: Final = asyncio.Event()
         self._ignored: Final = IgnoredInput(parts.link.name, clock)
@@ -148,7 +149,9 @@ class Webhook(ReadOnlyDriver):
 
     def use_positions(self, positions: ResumePositions) -> None:
         """Set the link's resume positions. Implements `ResumingDriver`."""
+        assert isinstance(positions, RequestPositions)
         self._positions = positions
+        positions.withhold_while(lambda: self._unsaved is not None and self._unsaved.lacks_marks())
         self._retries.restore(positions)
 
     def set_state_dir(self, state: Path) -> None:
@@ -344,6 +347,8 @@ class Webhook(ReadOnlyDriver):
         wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
         batches = device.read(record, is_listed=is_listed, wall_ns=wall_ns, now_ns=now_ns)
         attempt.mark(batches)
+        if self._positions and self._positions.has_disk_failed():
+            mark_possible_repeats(batches)  # the retry may reach a later run, which has no trace of this copy
         self._retries.begin(attempt)
         for batch in batches:
             # With positions, it is not sent before it is on disk, so a retry of an unknown request is new.

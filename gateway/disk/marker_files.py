@@ -19,6 +19,10 @@ class MarkerFiles:
         self._prefix: Final = prefix
         self._is_durable = True
 
+    def has_on_disk(self, names: Iterable[str]) -> bool:
+        """Return whether these markers survive a crash. Does not block, and may run during `replace`."""
+        return self.names.issuperset(names) and self._is_durable
+
     def load(self) -> None:
         """Set `names` to the markers on the disk."""
         self.names = self._list()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol, runtime_checkable
 
 from gateway.core.batch import Batch
@@ -35,6 +35,19 @@ class ResumingDriver(Protocol):
 
     def use_positions(self, positions: ResumePositions) -> None:
         """Set the positions of the driver's link. Called once, before `run`."""
+        ...
+
+
+@runtime_checkable
+class RequestPositions(ResumePositions, Protocol):
+    """The positions of a link whose senders repeat a request without any sign that it is a repeat."""
+
+    def has_disk_failed(self) -> bool:
+        """Return whether nothing more will be stored in this run."""
+        ...
+
+    def withhold_while(self, condition: Callable[[], bool]) -> None:
+        """Let no withheld event be sent from a blocked journal while `condition` holds."""
         ...
 
 

@@ -322,6 +322,10 @@ class Hub:
         """Set the layouts whose values are never sent before they are on disk."""
         self._sequencer.withheld = layouts
 
+    def withhold_while(self, owner: str, condition: Callable[[], bool]) -> None:
+        """Set an owner's condition under which withheld events wait even for a blocked journal."""
+        self._sequencer.withhold_conditions[owner] = condition
+
     @property
     def is_gathering(self) -> bool:
         """Whether `put_all` has reports that it will append to the journal."""

@@ -62,6 +62,14 @@ class PositionStore:
         """Return the newest position of a key with its link's prefix."""
         return self._newest.get(key) or None
 
+    def has_disk_failed(self) -> bool:
+        """As `RequestPositions.has_disk_failed`."""
+        return self._store.journal.failure is not None
+
+    def withhold_while(self, prefix: str, condition: Callable[[], bool]) -> None:
+        """As `RequestPositions.withhold_while`, for the link with this prefix."""
+        self._hub.withhold_while(prefix, condition)
+
     def put_all(self, prefix: str, batches: Sequence[Batch], positions: Mapping[str, bytes]) -> Receipt:
         """Put the batches of a link, and store the positions, whose keys have its prefix."""
         if not positions:
@@ -194,6 +202,14 @@ class LinkPositions:
     def get(self, key: str) -> bytes | None:
         """As `ResumePositions.get`."""
         return self._store.get(self._prefix + key)
+
+    def has_disk_failed(self) -> bool:
+        """As `RequestPositions.has_disk_failed`."""
+        return self._store.has_disk_failed()
+
+    def withhold_while(self, condition: Callable[[], bool]) -> None:
+        """As `RequestPositions.withhold_while`."""
+        self._store.withhold_while(self._prefix, condition)
 
     def put_all(self, batches: Sequence[Batch], positions: Mapping[str, bytes]) -> Receipt:
         """As `ResumePositions.put_all`."""

@@ -159,6 +159,53 @@ def test_a_retry_is_marked_although_a_full_disk_has_stored_nothing(tmp_path, key
     run(story())
 
 
+def test_a_request_is_not_published_from_a_full_disk_before_it_has_left_a_trace(tmp_path, monkeypatch):
+    monkeypatch.setattr("drivers.http.unsaved_requests._CHECK_S", 30)  # the crash comes first
+
+    async def story():
+        async with running(tmp_path, kind=Poster) as line:
+            await (disk := Disk(line.world, {})).do_fill()
+            await line.post(1, patience_s=5)
+            await line.world.stop("kill")
+            await disk.do_free()
+            await line.world.start()
+            await asyncio.sleep(5)
+            await line.post(1)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, False)]
+
+    run(story())
+
+
+def test_requests_to_a_gateway_that_runs_without_its_disk_are_good_only_once(tmp_path):
+    class LivePoster(Poster):
+        def configure(self, config):
+            super().configure(config)
+            config.setdefault("journal", {})["on_failure"] = "live_only"
+
+    async def story():
+        async with running(tmp_path, kind=LivePoster) as line:
+            machine = line.world.machine
+            machine.disk.fill()
+            machine.disk.write_error = errno.EROFS
+            for serial in (1, 2):  # the first reveals the failure
+                await line.post(serial, patience_s=3)
+            await line.world.stop("kill")
+            machine.disk.write_error, machine.disk.room = 0, None
+            for path in machine.state.glob("requests-unsaved*"):  # a read-only disk would have none
+                path.unlink()
+            await line.world.start()
+            await asyncio.sleep(5)
+            for serial in (1, 2):
+                await line.post(serial)
+            await asyncio.sleep(1)
+            assert line.recorded() == [(1, True), (2, True), (1, False), (2, False)]
+            assert line.marked_values() == [1, 2]
+            line.trace.logs.clear()
+
+    run(story())
+
+
 def test_a_request_that_a_failed_disk_cannot_store_is_good_only_once(tmp_path):
     async def story():
         async with running(tmp_path, kind=Poster) as line:

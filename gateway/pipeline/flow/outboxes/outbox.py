@@ -197,9 +197,10 @@ class Outbox:
             self._spill_oldest()
         self._wake()
 
-    def withhold(self, upto: Position, is_blocked: Callable[[], bool]) -> None:
-        """Send the records up to this position only once they are on disk, or the journal is blocked."""
-        self._withheld = upto, is_blocked
+    def withhold(self, upto: Position, may_send: Callable[[], bool]) -> None:
+        """Send the records up to this position only once they are on disk, or `may_send` returns true."""
+        if self._is_journal_working:
+            self._withheld = upto, may_send
 
     def set_replay(self, replay: Replay) -> None:
         """Change the settings for replaying a backlog."""
@@ -258,15 +259,17 @@ class Outbox:
     def _must_wait(self, position: Position, batch: Batch) -> bool:
         """Return whether a record is withheld. If so, `wake` is called after the next commit."""
         assert self._withheld is not None
-        (upto, is_blocked), committed = self._withheld, self._committed()
+        (upto, may_send), committed = self._withheld, self._committed()
         if committed >= upto:
             self._withheld = None
-        if not committed < position <= upto or not self._is_journal_working:
+        if not committed < position <= upto:
             return False
-        if is_blocked():
-            if batch.kind is BatchKind.EVENT and self.has_disk_failed():
+        if not self._is_journal_working or self.has_disk_failed():
+            if batch.kind is BatchKind.EVENT:
                 # Its source repeats it after the restart, and the next run has no trace of this copy.
                 batch.quality = tuple(q if at else as_possible_repeat(q) for _, _, q, at in batch.rows())
+            return False
+        if may_send():
             return False
         self._on_commit(self._wake)
         return True

@@ -87,6 +87,7 @@ class Sequencer:
         self._receipts: dict[Priority, Receipt] = {}  # the latest receipt of each lane
         self.gathered: PendingReports | None = None  # set only during `Hub.put_all`
         self.withheld: Collection[Layout] = ()  # their reports are sent only once they are on disk
+        self.withhold_conditions: Final[dict[str, Callable[[], bool]]] = {}  # by owner
 
     def emit(self, feed: ReportStream, batch: Batch) -> Receipt:
         """Number, journal and deliver a reported batch. During `Hub.put_all`, only number and collect it."""
@@ -138,7 +139,10 @@ class Sequencer:
         """Let a stream's outboxes send their records up to this number only once they are on disk."""
         for outbox in feed.outboxes:
             if isinstance(outbox, Outbox) and feed.lane is not Priority.SPILLED:
-                outbox.withhold((self.epoch, seq), self._journal.is_blocked)
+                outbox.withhold((self.epoch, seq), self._may_send_unstored)
+
+    def _may_send_unstored(self) -> bool:
+        return self._journal.is_blocked() and not any(holds() for holds in self.withhold_conditions.values())
 
     def on_commit(self, lane: Priority, callback: Callable[[], None]) -> None:
         """Call back once everything put so far is on disk."""
