@@ -41,6 +41,8 @@ UNSENT: Final = QueueLimit(
     labels=("link",),
 )
 CLOSED_BY_PEER: Final = "closed by peer"
+_READ_FIRST_NS: Final = 2_000_000
+_DEFER_EVERY_NS: Final = 100_000_000  # so that a device that never stops sending still times out
 _DRAIN_POLL_S: Final = 0.002
 _DRAIN_POLL_S_MAX: Final = 0.05  # longest drain poll interval, for slow links whose buffer is never empty
 # TCP_USER_TIMEOUT, tcp(7): detects a peer that disappeared without closing
@@ -137,6 +139,7 @@ class Pump(Receiver):
         "_is_tcp",
         "_is_wake_due",
         "_loop",
+        "_may_defer_ns",
         "_may_send",
         "_on_ending",
         "_on_first_data",
@@ -225,6 +228,7 @@ class Pump(Receiver):
         self._spent_ns = 0  # time spent on large reads since the last yield to the event loop
         self._turns = ReadTurns.of(loop)
         self._read_ns = 0
+        self._may_defer_ns = 0
         self._reason = ""
 
     # Methods for the owner
@@ -654,9 +658,19 @@ class Pump(Receiver):
         before, self._acknowledged_bytes = self._acknowledged_bytes, self._traffic.bytes_sent - left_bytes
         return bool(left_bytes) and self._acknowledged_bytes > before
 
+    def _has_unread_bytes(self) -> bool:
+        if self._socket is None or self._device_socket is None:
+            return False
+        return any(fcntl.ioctl(self._socket, termios.FIONREAD, b"\0\0\0\0"))
+
     def _on_deadline(self, now_ns: int) -> None:
         self._receive_backlog()  # it may have the response that is awaited
         if self._transport is None:
+            return
+        # After a stall of this process, timers run before the loop reads the responses that came in time.
+        if now_ns >= self._may_defer_ns and self._has_unread_bytes():
+            self._may_defer_ns = now_ns + _DEFER_EVERY_NS
+            self._timer.set(now_ns + _READ_FIRST_NS)
             return
         try:
             if self._on_send_progress is not None and self._has_moved():

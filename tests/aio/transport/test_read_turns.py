@@ -126,3 +126,17 @@ def test_the_rest_of_a_large_read_takes_turns_too(run):
                 assert len(order) - before <= 6
 
     run(main())
+
+
+@BOTH_LOOPS
+def test_a_response_that_came_during_a_stall_is_read_before_its_deadline_passes(run):
+    async def main():
+        async with devices([]) as connected:
+            pump, owner, peer = connected[0]
+            owner.session.on_deadline = lambda _now_ns: ["deadline"]
+            peer.send(b"ab")
+            pump._on_deadline(0)
+            await until(lambda: len(owner.events) > 1)
+            assert owner.events == ["up", b"ab"]
+
+    run(main())

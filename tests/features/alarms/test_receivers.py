@@ -359,3 +359,16 @@ alarms:
         ("plant", "g/active")
     ]
     assert "uplink flat gets no list of alarms" in str(report.warnings)
+
+
+def test_the_end_of_a_flood_does_not_wait_for_the_pause_of_its_long_list(tmp_path: Path) -> None:
+    tags = "".join(f't{n}: {{at: "hr:0", type: int16, alarm: {{high: 90}}}}, ' for n in range(200))
+
+    async def story(site: TankGateway) -> None:
+        await site.start(SITE.replace("tags: {", "tags: {" + tags))
+        assert len(site.first.listed()) > 200
+        site.level = 1
+        await asyncio.sleep(4)
+        assert [name for name in site.first.listed() if name.startswith("tank/")] == [LOW]
+
+    play(tmp_path, story)

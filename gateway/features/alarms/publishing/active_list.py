@@ -58,6 +58,7 @@ class ActiveList:
         self._published: object = None  # the connection and the content that the broker has got
         self._is_sending = False
         self._not_before_ns = self._repeat_ns = 0
+        self._sent_ns = self._sent_bytes = self._sent_count = 0  # of the last list
 
     def invalidate(self) -> None:
         """Compare the content again, because a reload may have changed texts or priorities."""
@@ -72,12 +73,18 @@ class ActiveList:
         if is_paired and now.monotonic_ns >= self._repeat_ns:
             self._version = self._published = None
         version = connection, self._register.last, len(undecided)
-        if version == self._version:
+        if version == self._version or now.monotonic_ns < self._sent_ns + self._pause_ns():
             return
         self._version, message = version, self._message(undecided, now)
         if (content := (connection, message.alarms, message.undecided)) != self._published:
             self._published, self._is_sending = content, True
             self._launch(f"active alarms for {self.spec.uplink}", self._send(message, now.monotonic_ns))
+
+    def _pause_ns(self) -> int:
+        """Return the pause after the last list. It is shorter if most of its alarms have ended."""
+        active = sum(alarm.state.is_active for alarm in self._register.list_alarms())
+        share = min(1.0, (1 + active) / (1 + self._sent_count))
+        return min(int(self._sent_bytes * NS_PER_BYTE * share), LONGEST_PAUSE_NS)
 
     def _message(self, undecided: Undecided, now: ClockReading) -> ActiveAlarms:
         register = self._register
@@ -102,7 +109,7 @@ class ActiveList:
     async def _send(self, message: ActiveAlarms, now_ns: int) -> None:
         payload = msgspec.json.encode(message)
         self._repeat_ns = now_ns + PAIR_REPEAT_NS
-        self._not_before_ns = now_ns + min(len(payload) * NS_PER_BYTE, LONGEST_PAUSE_NS)
+        self._sent_ns, self._sent_bytes, self._sent_count = now_ns, len(payload), len(message.alarms or ())
         try:
             rejection = await self._publish(payload)
             self._set_error(rejection)

@@ -17,7 +17,7 @@ map: {title: own, sources: [{title: a, address: "https://lab.example/a"}]}
 read: {type: hl7v2, fields: {code: OBX-3.1}}
 write: [{topic: x, type: dicom, set: {PatientID: "{code}"}}]
 cases:
-  - {name: one, example: computed, given: ["MSH|^~\\\\&|||||||ORU^R01|1|P|2.5", "OBX|1|NM|K"], expect: {x: []}}
+  - {name: a, example: computed, given: ["MSH|^~\\\\&|||||||ORU^R01|1|P|2.5", "OBX|1|NM|K"], expect: {x: []}}
 """
 
 
