@@ -44,7 +44,7 @@ CHANGES: Final = f"{PATH}/changes"
 FILES: Final = f"{PATH}/files/"  # see `gateway.cluster.file_api`
 STILL_MOVING: Final = 425  # Too Early: the status of a removal that only has to be repeated
 MOVED: Final = 421  # Misdirected Request: the status of a read of keys that have moved to etcd or NATS
-PAUSED_COPY: Final = "a policy has paused this site's copy, which may be out of date"
+PAUSED_COPY: Final = "this site's copy is paused or was restored, and may be out of date"
 ClusterAction: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
 
 

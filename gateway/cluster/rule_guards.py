@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 
 from gateway.cluster.keyvalue.guards import Guards, guard_of_prefix
+from gateway.cluster.keyvalue.paused_rules import PausedRules
 from gateway.cluster.keyvalue.rejections import AGENT_WRITES
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.wire.changes import Item
@@ -84,6 +85,7 @@ class RuleGuards:
                 self._rules.setdefault(guard_of_prefix(prefix_of(rule)), []).append(rule)
         self._guards: Final = Guards(self._rules)
         self.writes: Final = WriteRules(rules, local_site)
+        self.when_restored: Final = PausedRules.of_shared(rules, local_site)
         self.has_commands: Final = any(rule.commands and local_site in rule.at for rule in rules)
 
     def required(self, read: ReadKey) -> dict[bytes, bytes]:

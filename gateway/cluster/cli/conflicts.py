@@ -38,7 +38,7 @@ def conflicts(state: Path | None, *, as_json: bool) -> None:
 @click.argument("site")
 @_STATE
 def resolve(key: str, site: str, state: Path | None) -> None:
-    """Use SITE's value of KEY at all sites.
+    """Use SITE's value of KEY, and of the keys that were written together with it, at all sites.
 
     That site must be reachable. The audit log records who decided.
     """
@@ -100,10 +100,17 @@ def _format_value(choice: Choice) -> str:
 def resolve_conflict(key: str, site: str, state: Path | None) -> str:
     """Resolve a conflict in favour of a site, and return a message. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import request_sites
-    from gateway.cluster.storage.api.conflicts import Decision
+    from gateway.cluster.storage.api.conflicts import Conflict, Decision
     from gateway.terminal.access_audit import audited
     from gateway.terminal.http_client import default_state_dir
 
+    def values_of_site() -> dict[str, str]:
+        listed = msgspec.json.decode(request_sites("GET", PATH, state), type=tuple[Conflict, ...])
+        return {item.key: _format_value(own) for item in listed for own in item.choices if own.site == site}
+
+    before = values_of_site()
     with audited(state or default_state_dir(), "resolve-conflict", f"{key}: {site}"):
         request_sites("POST", PATH, state, Decision(key, site))
-    return f"{key}: the value of {site} now applies to all sites"
+    others = sorted(before.keys() - values_of_site().keys() - {key})
+    lines = [f"{name} was written together with it, and is now: {before[name]}" for name in others]
+    return "\n".join([f"{key}: the value of {site} now applies to all sites", *lines])

@@ -23,7 +23,7 @@ from gateway.cluster.embedded.changes import follow
 from gateway.cluster.embedded.reads import RETRY_S, read
 from gateway.cluster.embedded.settings import GROUP
 from gateway.cluster.incomplete_copies import incomplete_copy_error, missing_copy_error
-from gateway.cluster.keyvalue.paused_rules import PausedKeys
+from gateway.cluster.keyvalue.paused_rules import RESTORED, PausedKeys
 from gateway.cluster.keyvalue.queries import RESULT_KEYS_MAX, look_up
 from gateway.cluster.keyvalue.write_requests import is_for_agent
 from gateway.cluster.server.member import Member
@@ -243,6 +243,8 @@ class ClusterRequests:
                 return
             items, is_all = look_up(member.store, lookup)
             paused = PausedKeys(member.store.get).rules()
+            if self._guards is not None and member.store.get(RESTORED) is not None:
+                paused = self._guards.when_restored
             keys = tuple(
                 KeyView(
                     key=item.key.decode(errors="backslashreplace"),

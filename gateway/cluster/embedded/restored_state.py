@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import secrets
-from typing import Final
 
 from gateway.cluster.keyvalue.paused_rules import RESTORED
-from gateway.cluster.keyvalue.store import Store, skip_revisions
+from gateway.cluster.keyvalue.store import RESTORE_SKIP, Store, skip_revisions
 from gateway.cluster.storage.sites.ports import SITES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Request
-
-_LOST_REVISIONS_MAX: Final = 10**9  # hundreds of restores stay below `BASE_STEP`
 
 
 def as_restored(store: Store, *, is_alone: bool) -> bytes:
@@ -23,5 +20,5 @@ def as_restored(store: Store, *, is_alone: bool) -> bytes:
     """
     if store.range(SITES, end_of(SITES), limit=1):
         store.apply(store.applied_index, Request(0, Put(RESTORED, b"")))
-    more = secrets.randbelow(_LOST_REVISIONS_MAX) if is_alone else 0
-    return skip_revisions(store.encode(), _LOST_REVISIONS_MAX + more)
+    more = secrets.randbelow(RESTORE_SKIP) if is_alone else 0
+    return skip_revisions(store.encode(), RESTORE_SKIP + more)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from gateway.cluster.wire.changes import Item, end_of
+
+if TYPE_CHECKING:
+    from gateway.cluster.settings.sites import SiteRule
 
 PAUSED: Final = b"\x00sites/paused"
 RESTORED: Final = b"\x00sites/restored"  # exists from a restore until the first notice of another site
@@ -27,6 +30,11 @@ class PausedRules(msgspec.Struct, frozen=True):
 
     sites: dict[str, tuple[tuple[str, bool], ...]] = {}
     version: int = 1
+
+    @classmethod
+    def of_shared(cls, rules: Iterable[SiteRule], site: str) -> PausedRules:
+        """Return the state in which all keys that a site shares with others are paused."""
+        return cls({"": tuple([(rule.match, site in rule.at and len(rule.at) > 1) for rule in rules])})
 
     def covering(self, first: bytes, end: bytes = b"") -> list[tuple[str, str]]:
         """Return the site and match of each paused rule for the keys from `first` up to `end`, or `first`."""

@@ -47,6 +47,7 @@ CACHED_RESULTS_MAX: Final = 1024  # cached results per session that the client h
 # Beyond: A watch from an older revision is rejected.
 CHANGES_MAX: Final = 10_000  # changes retained for watches from a past revision
 CHANGES_BYTES_MAX: Final = 8 << 20  # size of their values; the newest revision may exceed either limit
+RESTORE_SKIP: Final = 10**9  # a restore skips at least this many revisions; `BASE_STEP` allows hundreds
 _CRC_MASK: Final = 0xFFFF_FFFF
 _NO_ITEMS: Final = msgspec.Raw(b"\x80")
 _STATE_HEADER: Final = b"\x95"  # an array with the five fields of `State`

@@ -1,6 +1,6 @@
 """Reads of a copy that another site's policy has paused: what cannot be marked is fetched, or fails.
 
-The keys of a restored site count as paused until it has reached another site.
+The shared keys of a restored site count as paused until it has reached another site.
 `gateway.cluster.storage.sites.pause_notices` is the site agent's side.
 """
 
@@ -23,7 +23,6 @@ from gateway.core.errors import GatewayError
 # Beyond: The read fails as unavailable, and can be retried.
 FETCH_TIMEOUT_S: Final = 5.0
 FETCH_KEYS: Final = 100  # keys per request, so that a request to the agent fits in one value of the store
-_ALL_PAUSED: Final = PausedRules({"": (("*", True),)})
 
 
 class KeyRange(msgspec.Struct, frozen=True):
@@ -39,13 +38,14 @@ class PausedCopies(PausedKeys):
     def __init__(self, copy: StoreCopy) -> None:
         super().__init__(copy.get)
         self._copy: Final = copy
+        self.when_restored = PausedRules()  # covers the keys that this site shares
         self.fetched_at = 0  # the revision after the last fetch
         # has the site agent fetch keys; raises `GatewayError`
         self.fetch: Callable[[Sequence[bytes] | KeyRange], Awaitable[None]] | None = None
 
     def rules(self) -> PausedRules:
-        """Return the stored state, or one that covers all keys after a restore."""
-        return super().rules() if self._copy.get(RESTORED) is None else _ALL_PAUSED
+        """Return the stored state, or `when_restored`."""
+        return super().rules() if self._copy.get(RESTORED) is None else self.when_restored
 
     def mark(self, entries: Iterable[Entry]) -> None:
         """Set `may_be_stale` in the entries whose copy is paused."""

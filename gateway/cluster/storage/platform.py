@@ -20,6 +20,7 @@ from gateway.aio.tasks.supervisor import Supervisor
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SitesSettings, StorageSettings, WireRequest
 from gateway.cluster.keyvalue.guards import GUARDS, GUARDS_END
+from gateway.cluster.keyvalue.paused_rules import PAUSED, RESTORED
 from gateway.cluster.keyvalue.write_requests import COMMANDS
 from gateway.cluster.storage.api.object_requests import LIST_PATH, READ_PATH
 from gateway.cluster.storage.api.removal import ADOPT_PATH, MOVE_PATH
@@ -233,6 +234,7 @@ async def remove_guards(engine: Engine, copy: StoreCopy) -> None:
         operations: list[Put | Delete] = []
         if copy.get(COMMANDS) is not None or any(True for _ in copy.range(GUARDS, GUARDS_END)):
             operations += Delete(GUARDS, GUARDS_END), Delete(PROMISES, end_of(PROMISES)), Delete(COMMANDS)
+        operations += [Delete(key) for key in (PAUSED, RESTORED) if copy.get(key) is not None]
         if (shared := copy.get(SHARED)) is not None and shared.value != NO_RULES:
             operations.append(Put(SHARED, NO_RULES))
         if not operations:

@@ -245,12 +245,15 @@ class ObjectService:
         """Return the current entry of a key, followed by its older versions."""
         name, key = request.key, encode_key(request.key, "key")
         await self._copy.catch_up()
-        await self._restore_if_evicted(key)
+        if self._evicted is not None:
+            await self._evicted.ensure_readable([key])
         item = self._copy.get(key)
         if item is None:
             raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="key", found=name)
         entries = [build_entry(name, item, self._copy.details(key, item))]
         entries += [build_entry(name, older, details) for older, details in self._retention.versions(key)]
+        if self._evicted is not None:
+            self._evicted.paused.mark(entries)
         return messages.ListVersionsResponse(entries=entries)
 
 

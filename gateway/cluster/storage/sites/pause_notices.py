@@ -35,6 +35,10 @@ _log = logging.getLogger("gateway.sites")
 
 FETCH_PATH: Final = "fetch"
 POLL_S: Final = 2.0
+_ALONE: Final = (
+    "this site was restored, and has not reached another site since: its shared keys may be out of date, and "
+    "cannot be watched. If the other sites are lost, remove them from `sites`"
+)
 
 
 class PauseResponse(msgspec.Struct, frozen=True, array_like=True):
@@ -104,8 +108,8 @@ class PauseNotices:
         return {FETCH_PATH: self._fetch}
 
     def warnings(self) -> Collection[str]:
-        """Return no warnings: `LagWatch` reports a copy that is paused for too long."""
-        return ()
+        """Warn while a restored site is alone. `LagWatch` reports a copy that is paused for too long."""
+        return () if self._store.copy.get(RESTORED) is None else (_ALONE,)
 
     async def run(self) -> None:
         """Notify each site whenever its paused rules change, until cancelled. Raises `NotAgentError`."""

@@ -19,6 +19,7 @@ from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.aio.transport.pump import Owner
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.wire import Reply, SiteLag, SitesSettings, SitesState, SiteState, WireRequest
+from gateway.cluster.keyvalue.paused_rules import PausedRules
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.settings.sites import SitesSection
 from gateway.cluster.storage.copy import StoreCopy
@@ -107,6 +108,7 @@ class SitesService:
             on_demand=[rule.match for rule in self._section.rules if rule.may_pause],
         )
         copies.paused.fetch = self._fetch_paused
+        copies.paused.when_restored = PausedRules.of_shared(self._section.rules, settings.own)
         copies.on_use = self.use.count_access
         objects.service.on_download = self.use.read
         self._agent: Final = Agent(engine, copy, member=member, clock=clock, run_as_agent=self._run_as_agent)

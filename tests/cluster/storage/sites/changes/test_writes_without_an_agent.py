@@ -18,6 +18,7 @@ from gateway.cluster.wire.frames import ClientRequest
 from tests.cluster.storage.sites.agreement.agreement_rig import A, B, C, dead_lettered_writes, play
 from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.recording import management_request
+from tests.cluster.storage.sites.restore_command import restore_with_command
 from tests.cluster.storage.sites.stream_sites import write
 
 pytestmark = pytest.mark.slow
@@ -260,5 +261,28 @@ def test_sum_that_may_count_an_addition_twice_is_reported_and_can_be_recovered(i
         await management_request(holders[0], "set-aside", {"do": "recover", "key": A.decode()})
         await sites.converge()
         assert [user_keys(site) for site in sites.sites.values()] == [{A: b"111"}] * 2
+
+    play(story, lead="", both_changed="sum")
+
+
+def test_an_addition_after_a_restore_is_not_in_doubt() -> None:
+    async def story(sites):
+        north = sites["north"]
+
+        async def put(value):
+            await write(north, *dated_put(north, value))
+            await sleep(1)
+
+        await put(b"10")
+        backup = restore_with_command(north.engine.store.encode())
+        await put(b"15")
+        await sites.converge()
+        sites.cut("north", "south")
+        await sites.restore("north", backup)
+        await put(b"11")
+        sites.heal()
+        await sites.converge()
+        assert [user_keys(site) for site in sites.sites.values()] == [{A: b"16"}] * 2
+        assert not [site for site in sites.sites.values() if await dead_lettered_writes(site)]
 
     play(story, lead="", both_changed="sum")

@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from gateway.cluster.keyvalue.paused_rules import PAUSED, PausedKeys, PausedRules
 from gateway.cluster.keyvalue.store import Store
 from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.settings.sites import SiteRule
 from gateway.cluster.storage.dropped_copies import DroppedCopies
 from gateway.cluster.storage.engine import NoAnswer
 from gateway.cluster.storage.errors import Failure
@@ -55,6 +56,7 @@ class ReadPlant(MonitoredPlant):
         south = self["south"]
         copies = DroppedCopies(south.engine, south.copy)
         copies.paused.fetch = fetch
+        copies.paused.when_restored = PausedRules.of_shared(map(SiteRule.model_validate, self.rules), "south")
         return copies
 
     def service(self):
@@ -304,6 +306,9 @@ def test_a_restored_site_is_marked_until_it_has_reached_another():
         assert (await plant.read("a/live/1")).may_be_stale
         with pytest.raises(NoAnswer, match="this site was restored"):
             await plant.read("a/live/2")
+        with pytest.raises(Failure, match="not found"):
+            await plant.read("unshared")
+        assert "this site was restored" in str([part.warnings() for part in plant["south"].parts])
         plant.heal()
         await asyncio.sleep(20)
         entry = await plant.read("a/live/1")

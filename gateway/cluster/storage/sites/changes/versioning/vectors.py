@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from gateway.cluster.keyvalue.store import RESTORE_SKIP
 from gateway.cluster.storage.sites.changes.records import REVISION, Version, site_of
 from gateway.cluster.storage.sites.changes.versioning.versions import WHOLE
 from gateway.core.crdt.conflict_resolution import add_shares
@@ -103,11 +104,11 @@ def may_include(version: Version, other: Version) -> bool:
     """Return whether a version may have overwritten a write of `other` that nobody had recorded yet.
 
     Both writes are from one site, and neither has seen the other, although one is later by revision and by
-    time. A write that follows a restore would have the later time.
+    time. A write that follows a restore has the earlier revision, or one beyond those that were skipped.
     """
     later, earlier = _unseen_writes(version, other), _unseen_writes(other, version)
     return any(
-        site == other_site and order >= other_order and number >= other_number
+        site == other_site and 0 <= order - other_order < RESTORE_SKIP and number >= other_number
         for site, order, number in later
         for other_site, other_order, other_number in earlier
     )
