@@ -83,7 +83,7 @@ def _serving(plant: _Plant, port: int) -> Iterator[None]:
 
 
 class _Actions:
-    """What engineers, operators and the plant do."""
+    """The actions of engineers, operators and the plant."""
 
     def __init__(self, folder: Path, plant: _Plant, url: str) -> None:
         self._file, self._state = folder / "site" / "gateway.yaml", folder / "state"

@@ -20,7 +20,7 @@ from gateway.core.errors import GatewayError
 
 
 class Note(msgspec.Struct, frozen=True):
-    """What the next console process needs from this one. It stays in the holder's memory."""
+    """The state for the next console process. It stays in the holder's memory."""
 
     welcome: Welcome
     settings: Settings
@@ -30,7 +30,7 @@ class Note(msgspec.Struct, frozen=True):
 
 
 class Held(NamedTuple):
-    """What the holder has kept while the console was idle."""
+    """The state and sockets that the holder has kept while the console was idle."""
 
     note: Note
     listener: socket.socket

@@ -85,7 +85,7 @@ class JointEvents:
 
     @cached_property
     def dependants(self) -> Dependants:
-        """What the end of an instant calculates."""
+        """The calculations at the end of an instant."""
         tags = self.tags
         return Dependants([t for t in tags if not t.has_own_scan], [t for t in tags if t.follows_changes])
 
@@ -111,7 +111,7 @@ class JointEvents:
 
     @cached_property
     def inner_totals(self) -> list[CalculatedTag]:
-        """Those of `between` that cannot be calculated again, so that their results must be kept."""
+        """The items of `between` that cannot be calculated again, so that their results must be kept."""
         return [tag for tag in self.between if not tag.is_stateless]
 
     @cached_property
@@ -122,7 +122,7 @@ class JointEvents:
 
     @property
     def open_scan(self) -> Mapping[int, ValueAndQuality]:
-        """What its tags see in place of the inputs of an unfinished scan."""
+        """The values that its tags see in place of the inputs of an unfinished scan."""
         joint = self.tags[0].joint
         return joint.before if joint is not None and joint.is_open else {}
 
