@@ -115,7 +115,7 @@ async def receive(folder, messages, split):
                 (batch.layout.device, batch.seq, batch.received_ns, encode_batch(batch, b""))
                 for _, _, batch in journal.records
             ]
-            image = [(one.value, one.quality, one.received_ns) for one in site.hub.image.readings()]
+            image = [(tag.value, tag.quality, tag.received_ns) for tag in site.hub.image.readings()]
             states = [(device.state, device.reason) for device in report.devices]
             return (records, image, states, report.counters), broker.acknowledged, after_read
 

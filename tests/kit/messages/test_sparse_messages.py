@@ -115,7 +115,7 @@ def test_following_the_record_equals_looking_up_each_tag(paths, records, quality
                 expected += [[]] * (number == len(expected))
                 expected[number].append((row, without_problem(result), time_field))
         readings = reader.readings(record)
-        assert [[(row, without_problem(r), t) for row, r, t in one] for one in readings] == expected
+        assert [[(row, without_problem(r), t) for row, r, t in rows] for rows in readings] == expected
 
 
 TAGS = {f"t{n}": {"at": f"t{n}"} for n in range(9)}
