@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from driver_conformance import applicable_laws, check_law
+from driver_conformance.suite import LAWS
 from gateway.pipeline.plan.plugins import has_part
 from tests.conformance.subjects import SHIPPED
 from tests.conformance.virtual import check_in_virtual_time
@@ -36,17 +37,36 @@ def laws_of(name):
     return applicable_laws(ROOT / folder / "quality.yaml", section)
 
 
-# The basic tier has one polled and one event-driven protocol.
+LAWS_OF = {name: laws_of(name) for name in SUBJECTS}
+# The basic tier has one polled and one event-driven protocol, with all their laws.
 BASIC = ("modbus", "iec104")
+# The integration tier checks these laws for every driver. The drivers take turns with the other laws.
+FOR_EVERY_DRIVER = {
+    "silent-device",
+    "recovery",
+    "extreme-values",
+    "event-order",
+    "reduced-grant",
+    "command-outcomes",
+    "late-write",
+    "standby",
+    "declared-hooks",
+}
+TURNS = 5
+
+
+def marks_of(name, law):
+    if name in BASIC:
+        return []
+    drivers = [other for other, laws in LAWS_OF.items() if law in laws and other not in BASIC]
+    has_turn = (drivers.index(name) + list(LAWS).index(law)) % min(TURNS, len(drivers)) == 0
+    is_in_ci = has_turn or law in FOR_EVERY_DRIVER
+    return [pytest.mark.integration] if is_in_ci else [pytest.mark.integration, pytest.mark.long]
 
 
 @pytest.mark.parametrize(
     ("name", "law"),
-    [
-        pytest.param(name, law, marks=() if name in BASIC else pytest.mark.integration)
-        for name in SUBJECTS
-        for law in laws_of(name)
-    ],
+    [pytest.param(name, law, marks=marks_of(name, law)) for name, laws in LAWS_OF.items() for law in laws],
 )
 def test_law(name, law):
     check_in_virtual_time(law, SUBJECTS[name][0])

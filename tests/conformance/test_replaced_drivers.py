@@ -12,6 +12,7 @@ from driver_conformance.site import running_site
 from driver_conformance.suite import LAWS
 from tests.conformance.subjects import SHIPPED
 from tests.conformance.virtual import check_in_virtual_time
+from tests.support.seeds import sample
 from tests.support.timeouts import Deadline
 
 pytestmark = pytest.mark.integration
@@ -40,7 +41,7 @@ async def replaced_driver_is_freed(adapter):
             await asyncio.sleep(0.1)
 
 
-@pytest.mark.parametrize("name", SHIPPED)
+@pytest.mark.parametrize("name", sample(SHIPPED, every=3, first=2))
 def test_replaced_driver_is_freed(name):
     with patch.dict(LAWS, {"freed": replaced_driver_is_freed}):
         check_in_virtual_time("freed", SHIPPED[name][0])

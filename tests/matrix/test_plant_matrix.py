@@ -22,20 +22,40 @@ WARM_UP_S = 20.4  # faults begin between two scans, so that the devices know whi
 HOLD_S = 80  # recipients get one message a minute
 SHORT_INTERVAL_NS = 15 * 10**9  # between the messages to a recipient that the fault does not affect
 
-# These cells repeat those of link/boilers, link/iec104 and uplink/cloud.
-_OTHER_LINKS = LINKS.keys() - {"link/iec104"}
-REPEATING = {
+# CI has a cell of each row, and each way in which a kind of component detects a fault. The others are `long`.
+# A row that is not listed has all its cells in CI.
+SAMPLE = {
+    "link/boilers": {Fault.REFUSE, Fault.HANG},
+    "server/building": {Fault.REFUSE, Fault.POISON},
+    "source/ward": {Fault.HANG, Fault.RAISES},
+    "uplink/cloud": {Fault.HANG, Fault.TRICKLE, Fault.CRASH},
+    "destination/records": {Fault.REFUSE, Fault.RAISES},
+    "recipient/pager": {Fault.REFUSE, Fault.HANG},
+    "service/http": {Fault.REFUSE, Fault.TRICKLE},
     # The conformance laws silence the device of every driver, and cut it off unless it uses datagrams.
-    *((key, Fault.HANG) for key in _OTHER_LINKS),
-    *((key, Fault.REFUSE) for key in _OTHER_LINKS - {"link/bacnet", "link/rtos", "link/snmp"}),
+    **{key: {Fault.POISON} for key in LINKS},
+    "link/iec104": {Fault.TRICKLE},
+    "link/http": {Fault.TRICKLE},
+    "link/snmp": {Fault.REFUSE},
     # One supervisor restarts all tasks, but two drivers also have a library's threads.
-    *((key, Fault.CRASH) for key in _OTHER_LINKS - {"link/can", "link/s7"}),
-    *((key, fault) for key in ("link/presses", "uplink/alerts") for fault in (Fault.HANG, Fault.POISON)),
-    ("link/presses", Fault.TRICKLE),
-    # The tests of tests/drivers/mbus send cut, garbled and endless responses.
-    *(("link/mbus", fault) for fault in (Fault.TRICKLE, Fault.POISON)),
+    "link/can": {Fault.CRASH},
+    "link/s7": {Fault.CRASH},
+    "link/mbus": set(),  # the tests of tests/drivers/mbus send cut, garbled and endless responses
+    "recipient/mail": {Fault.POISON},
+    "uplink/alerts": {Fault.REFUSE},
+    "source/inbox": {Fault.REFUSE, Fault.HANG},
+    "source/ct": {Fault.RAISES},
+    "index/ct": {Fault.HANG, Fault.RAISES},
+    "source/stow": {Fault.CRASH},
+    "destination/stow-archive": {Fault.TRICKLE},
+    "uplink/mes": {Fault.HANG},
+    "record/cycle": {Fault.REFUSE, Fault.POISON},
+    "link/presses": {Fault.REFUSE},
 }
-CELLS = [pytest.param(*cell, marks=pytest.mark.long if cell in REPEATING else ()) for cell in cells(VIRTUAL)]
+CELLS = [
+    pytest.param(key, fault, marks=() if fault in SAMPLE.get(key, Fault) else pytest.mark.long)
+    for key, fault in cells(VIRTUAL)
+]
 
 
 async def watch(plant: MatrixRig, for_s: int, *, allowed: set[str], required: set[str]) -> None:

@@ -21,8 +21,21 @@ pytestmark = [pytest.mark.kills, pytest.mark.timeout(900)]
 HOLD_WRITES = 10
 MISSING_COPIES = "copies of object chunks are missing"
 
+# CI has each row and each column, and the other cells are `long`. A row that is not listed has all in CI.
+SAMPLE = {
+    "member/3": {Fault.TRICKLE},
+    "replica/objects of member 3": {Fault.CRASH},
+    "site/south": {Fault.HANG},
+    "service/storage": {Fault.HANG},
+    "replica/cache": {Fault.POISON},
+}
+CELLS = [
+    pytest.param(key, fault, marks=() if fault in SAMPLE.get(key, Fault) else pytest.mark.long)
+    for key, fault in cells(REAL)
+]
 
-@pytest.mark.parametrize(("component", "fault"), cells(REAL))
+
+@pytest.mark.parametrize(("component", "fault"), CELLS)
 def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
     outcome = REAL[component][fault]
     assert isinstance(outcome, Named)
