@@ -16,6 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import pytest
+
 from gateway.features.demo.ports import free_port
 from tests.support.peers import mosquitto
 from tests.support.timeouts import scaled_timeout
@@ -129,6 +131,15 @@ CHANGES = (
         dict.fromkeys(("devices.meter", "links.scada", "expose", LAB, "notify.to.pager")),
     ),
 )
+
+
+def changes(*in_ci: str) -> list[object]:
+    """Return all changes as parameters. All but the named ones are marked `long`."""
+    assert set(in_ci) <= {change.name for change in CHANGES}
+    return [
+        pytest.param(change, id=change.name, marks=() if change.name in in_ci else pytest.mark.long)
+        for change in CHANGES
+    ]
 
 
 class _Laboratory(socketserver.BaseRequestHandler):

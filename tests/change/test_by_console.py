@@ -18,13 +18,12 @@ from gateway.api.users.store import Role, UserStore
 from gateway.change.transaction import CONFIRM_S_MAX
 from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
-from tests.change.table import CHANGES, Change, ConfiguredPeers
+from tests.change.table import Change, ConfiguredPeers, changes
 from tests.console.api_client import PASSWORD, ApiClient
 from tests.console.console_process import USERS, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
 from tests.kit.simulate.simulator import gateway as command
-from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout, slowness
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import CountingUnits
@@ -61,7 +60,7 @@ def outcome(api: ApiClient) -> str:
     return str((api("GET", "config").json["reverted"] or {}).get("why", ""))
 
 
-@pytest.mark.parametrize("change", sample(CHANGES, every=2), ids=lambda change: change.name)
+@pytest.mark.parametrize("change", changes("link", "webhook", "console", "removals"))
 def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: CountingUnits,  # noqa: F811

@@ -14,10 +14,9 @@ from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
 from gateway.fleet.rollout import Policy
-from tests.change.table import CHANGES, Change, ConfiguredPeers
+from tests.change.table import Change, ConfiguredPeers, changes
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.support.seeds import sample
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import CountingUnits
 
@@ -39,7 +38,18 @@ def speed_up_probation(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(probation, "ChangeEvaluation", HurriedTrial)
 
 
-@pytest.mark.parametrize("change", sample(CHANGES, every=2, first=1), ids=lambda change: change.name)
+@pytest.mark.parametrize(
+    "change",
+    changes(
+        "uplink",
+        "allow of a server",
+        "source",
+        "idle destination",
+        "mail server",
+        "proxy",
+        "renamed good device",
+    ),
+)
 def test_breaking_change_is_rolled_back_and_harmless_one_is_committed(
     change: Change,
     plant: CountingUnits,  # noqa: F811

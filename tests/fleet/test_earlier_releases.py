@@ -97,6 +97,17 @@ def paired_gateway(make_gateway, repository, server, agent):  # noqa: F811
     return gateway
 
 
+def test_the_coordinator_names_a_gateway_that_is_too_old_until_its_upgrade(caplog):
+    fleet = CoordinatedFleet(["a"])
+    for version, is_named in (("0.5.0", True), ("0.6.0", False)):
+        installed = (Installed(kind="release", name="gateway", version=version),)
+        fleet.check_in(Report(gateway="a", group="plants", installed=installed))
+        for texts in (fleet.coordinator.warnings(), fleet.gateway("a").attention):
+            assert any("runs 0.5.0" in text and STEP in text for text in texts) == is_named
+    assert sum(STEP in getattr(record, "reason", "") for record in caplog.records) == 1
+
+
+@pytest.mark.long  # repeats the test above with the programs of 0.5.0
 def test_the_server_names_a_gateway_that_is_too_old_until_its_upgrade(tmp_path, make_gateway, too_old):  # noqa: F811
     with ExitStack() as stack:
         current, old = Rig(tmp_path, stack), Rig(tmp_path, stack, too_old)

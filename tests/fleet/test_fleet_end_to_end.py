@@ -25,6 +25,7 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(600)]
 
 
+@pytest.mark.long  # joins what test_earlier_releases, test_agent_with_server and test_fleet_pages show
 def test_good_map_reaches_all_gateways_and_bad_map_only_the_first(tmp_path, make_gateway, plant):  # noqa: F811
     (tmp_path / "broker").mkdir()
     with mosquitto(tmp_path / "broker") as broker, ExitStack() as ending:

@@ -197,7 +197,7 @@ def test_a_file_that_is_mounted_as_the_volume_is_reported(tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("has_run", [False, True])
+@pytest.mark.parametrize("has_run", [pytest.param(False, marks=pytest.mark.long), True])
 def test_live_only_starts_on_a_read_only_volume(tmp_path, has_run):
     if subprocess.run(["sh", "-c", "unshare --mount true"], capture_output=True, check=False).returncode:
         pytest.skip("needs a private mount namespace")

@@ -85,6 +85,11 @@ CASES = [
 ]
 
 
+def sampled(cases: list[tuple[Scenario, str]], *chosen: tuple[Scenario, str]) -> list[object]:
+    """Return the cases as parameters. All but the chosen ones are marked `long`."""
+    return [pytest.param(*case, marks=() if case in chosen else pytest.mark.long) for case in cases]
+
+
 def running_state(site: SimulatedSite) -> tuple[object, ...]:
     site.time.sleep(30)
     link, releases = site.locations.firmware / "boiler", Releases(site.locations).state()
@@ -123,7 +128,17 @@ def switch_on(site: SimulatedSite, image: Image, firmware_version: str) -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("scenario", "outcome"), CASES)
+@pytest.mark.parametrize(
+    ("scenario", "outcome"),
+    sampled(
+        CASES,
+        (a_configuration, "returned"),
+        (maps, "failed"),
+        (a_release, "kept"),
+        (firmware, "kept"),
+        (a_driver, "kept"),
+    ),
+)
 def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
 ) -> None:
@@ -153,7 +168,12 @@ def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("scenario", "outcome"), [*((kind, "kept") for kind in KINDS), (maps, "failed")])
+@pytest.mark.parametrize(
+    ("scenario", "outcome"),
+    sampled(
+        [*((kind, "kept") for kind in KINDS), (maps, "failed")], (a_configuration, "kept"), (maps, "failed")
+    ),
+)
 def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
 ) -> None:

@@ -148,6 +148,7 @@ def test_killed_installer_resumes_and_a_concurrent_one_is_rejected(
     assert gateway.log.count("gateway runs") == 3
 
 
+@pytest.mark.long  # the change "uplink" of tests/change/test_by_fleet.py, with a real timeout
 def test_configuration_with_a_wrong_broker_is_rolled_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

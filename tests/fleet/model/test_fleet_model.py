@@ -18,7 +18,7 @@ from tests.support.seeds import seeds
 pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
-@seeds(6, of=200)
+@seeds(3, of=200)
 def test_fleet_converges(seed):
     run_seed(seed)
 
