@@ -224,7 +224,7 @@ def test_drivers_do_not_import_their_command_line_tools() -> None:
     """`tools` may import the same modules as the gateway's commands, but a driver may not."""
     violations = [
         f"{at(path, line)} imports {name}"
-        for path in python_files("drivers")
+        for path in files_with(["tools"], python_files("drivers"))
         for line, name in imports_of(path)
         if re.match(r"drivers\.\w+\.tools\b", name)
         and path.name != "plugin.py"
@@ -247,8 +247,11 @@ def test_gateway_package_does_not_name_driver_protocols() -> None:
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
     names[kinds.index("s7")] = r"(?<![a-z])s7(?!04)"  # neither a serial port's CS7 nor ruff's rule S704
     names[kinds.index("mbus")] = r"(?<![a-z])m-?bus"  # not "combustion"
-    pattern = re.compile("|".join([*names, *OTHER_SPELLINGS.values()]), re.IGNORECASE)
-    assert lines_with(pattern, python_files("gateway")) == []
+    names += OTHER_SPELLINGS.values()
+    texts = {path: path.read_text().lower() for path in python_files("gateway")}
+    # Separate searches in lower-case text are much faster than the combined pattern.
+    suspects = [path for path, text in texts.items() if any(re.search(name, text) for name in names)]
+    assert lines_with(re.compile("|".join(names), re.IGNORECASE), suspects) == []
 
 
 COMPILE_SITE_SCRIPT = """

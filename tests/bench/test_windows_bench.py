@@ -8,6 +8,11 @@ from bench.pipeline import windows
 PLAN = Plan(window_s=0.4, settle_s=0.0)
 
 
+@pytest.fixture(autouse=True)
+def _one_repetition(monkeypatch):
+    monkeypatch.setattr(windows, "REPETITIONS", 1)
+
+
 @pytest.mark.integration
 def test_both_implementations_are_measured_and_agree():
     figures = windows.measure_windows(PLAN)

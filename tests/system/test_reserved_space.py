@@ -25,7 +25,7 @@ def records(gateway: Gateway) -> list[object]:
     return [(record.epoch, record.seq, record.batch.values) for record in dump_journal(gateway.state)]
 
 
-@pytest.mark.parametrize("commit", [Release.V0_3_0, PREVIOUS_RELEASE])
+@pytest.mark.parametrize("commit", [pytest.param(Release.V0_3_0, marks=pytest.mark.long), PREVIOUS_RELEASE])
 def test_backups_and_rollbacks_ignore_reserved_space(
     commit: Release, tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

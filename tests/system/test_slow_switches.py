@@ -236,37 +236,40 @@ def in_bay(folder, scenario, *, model=4, write=(), again=(), fault=None):
     run(main())
 
 
-SWITCHES = pytest.mark.parametrize(
-    ("tag", "keys"),
-    [
-        ("q1/isolator", {}),
-        ("q1/isolator", {"model": 1, "write": {"verify": "readback", "within": "15s"}}),
-        ("rtu/isolator", {}),
-    ],
-    ids=["enhanced security", "read-back", "station"],
-)
+SWITCHES = {
+    "enhanced security": ("q1/isolator", {}),
+    "read-back": ("q1/isolator", {"model": 1, "write": {"verify": "readback", "within": "15s"}}),
+    "station": ("rtu/isolator", {}),
+}
+RESPONSES = {
+    None: [(CONFIRMED, False), (TERMINATED, True)],
+    "stuck": [(CONFIRMED, False), (TERMINATED | NEGATIVE, True)],
+    "interlocked": [(CONFIRMED | NEGATIVE, False)],
+}
 
 
-@SWITCHES
-@pytest.mark.parametrize(
-    ("fault", "responses"),
-    [
-        (None, [(CONFIRMED, False), (TERMINATED, True)]),
-        ("stuck", [(CONFIRMED, False), (TERMINATED | NEGATIVE, True)]),
-        ("interlocked", [(CONFIRMED | NEGATIVE, False)]),
-    ],
-)
-def test_iec104_server_confirms_the_acceptance_and_terminates_at_the_end(
-    tmp_path, tag, keys, fault, responses
-):
+def each_switch_with(name, values):
+    """Combine the switches with the values. Only a diagonal, which has each of them, is not `long`."""
+    period = min(len(SWITCHES), len(values))
+    cases = [
+        pytest.param(
+            *switch, value, id=f"{value}-{kind}", marks=pytest.mark.long if (row - column) % period else ()
+        )
+        for row, (kind, switch) in enumerate(SWITCHES.items())
+        for column, value in enumerate(values)
+    ]
+    return pytest.mark.parametrize(("tag", "keys", name), cases)
+
+
+@each_switch_with("fault", RESPONSES)
+def test_iec104_server_confirms_the_acceptance_and_terminates_at_the_end(tmp_path, tag, keys, fault):
     async def scenario(bay):
-        assert await bay.iec104(tag) == responses
+        assert await bay.iec104(tag) == RESPONSES[fault]
 
     in_bay(tmp_path, scenario, fault=fault, **keys)
 
 
-@SWITCHES
-@pytest.mark.parametrize("fault", [None, "stuck", "interlocked"])
+@each_switch_with("fault", ["stuck", "interlocked", None])
 def test_outstation_responds_at_the_acceptance_and_a_later_failure_is_an_alarm(tmp_path, tag, keys, fault):
     async def scenario(bay):
         async with bay.master() as close:
@@ -363,8 +366,7 @@ async def restart(bay, ending="stop"):
     await bay.machine.start()
 
 
-@SWITCHES
-@pytest.mark.parametrize("ending", ["stop", "kill", "power_cut"])
+@each_switch_with("ending", ["stop", "kill", "power_cut"])
 def test_stop_during_the_travel_is_an_alarm_after_the_start(tmp_path, tag, keys, ending):
     async def scenario(bay):
         async with bay.master() as close:
@@ -394,8 +396,7 @@ def test_kill_just_after_the_travel_is_an_alarm_only_if_it_failed(tmp_path, faul
     in_bay(tmp_path, scenario, fault=fault)
 
 
-@SWITCHES
-@pytest.mark.parametrize("edit", EDITS)
+@each_switch_with("edit", EDITS)
 def test_reload_lets_a_moving_switch_finish(tmp_path, tag, keys, edit):
     async def scenario(bay):
         responses, waited_s = await asyncio.gather(bay.iec104(tag), bay.reload(edit))
@@ -428,8 +429,7 @@ def test_reload_waits_for_a_switch_that_is_accepted_after_it_began(tmp_path):
     in_bay(tmp_path, scenario)
 
 
-@SWITCHES
-@pytest.mark.parametrize("edit", ["links", "server"])
+@each_switch_with("edit", ["links", "server"])
 def test_reload_that_cannot_wait_reports_the_true_end(tmp_path, monkeypatch, tag, keys, edit):
     monkeypatch.setattr(moving_switches, "TRAVEL_S", 1)
 

@@ -165,7 +165,11 @@ def test_live_only_with_existing_state(rig: StatefulGateway) -> None:
     assert {m["v"].get("count") for m in kept} == {m["v"].get("count") for m in messages}
 
 
-@pytest.mark.parametrize(("mount", "cause"), [(READ_ONLY, "read-only"), (FULL, "space")], ids=["ro", "full"])
+@pytest.mark.parametrize(
+    ("mount", "cause"),
+    [pytest.param(READ_ONLY, "read-only", marks=pytest.mark.long), (FULL, "space")],
+    ids=["ro", "full"],
+)
 def test_live_only_with_empty_state(rig: StatefulGateway, mount: str, cause: str) -> None:
     rig.gateway.start(*rig.on(mount))
     rig.check_live_only(cause)

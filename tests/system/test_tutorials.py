@@ -32,7 +32,7 @@ PAGES = {page.stem: page for page in sorted(TUTORIALS.glob("*.md")) if page.stem
 # These tutorials are the first section of their feature's page.
 PAGES |= {"records": ROOT / "docs/send/records.md", "cluster": ROOT / "docs/gateways/cluster.md"}
 PEERS = {"meters": ["postgresql"], "records": ["postgresql"], "engine": ["socat"]}
-MARKS = {"generator": [pytest.mark.long]}  # starts five programs, with the libraries of CAN and OPC UA
+IN_CI = {"meters", "relay", "hl7-to-fhir"}  # values, commands and documents; the others are `long`
 STEP = re.compile(
     r"Press\sCtrl-(?P<key>[CZ])\sin\sterminal\s(?P<pressed>\d)"
     r"|(?:Save\sthis\sas\s`(?P<file>\S+)`:\s+|Terminal\s(?P<shown>\d)\sshows:\s+"
@@ -134,7 +134,9 @@ def follow_the_tutorial(directory):
 
 @pytest.mark.interop
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", [pytest.param(name, marks=MARKS.get(name, ())) for name in PAGES])
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in IN_CI else pytest.mark.long) for name in PAGES]
+)
 def test_tutorial_produces_the_documented_output(name, tmp_path):
     for peer in ("mosquitto", "mosquitto_sub", "ip", *PEERS.get(name, ())):
         require(peer)

@@ -134,7 +134,7 @@ def test_a_repair_during_a_rejected_reload_starts_the_connection(site: Site) -> 
     site.gateway.await_connected()
 
 
-@pytest.mark.parametrize("running", ["link", "uplink"])
+@pytest.mark.parametrize("running", ["link", pytest.param("uplink", marks=pytest.mark.long)])
 def test_repaired_connection_starts_despite_the_file_of_a_running_one(site: Site, running: str) -> None:
     gateway, passwords = site.gateway, (site.link_password, site.uplink_password)
     later, first = passwords if running == "link" else reversed(passwords)

@@ -24,6 +24,8 @@ TRY_IT = re.compile(r"^#+ +try it\b", re.IGNORECASE | re.MULTILINE)
 KINDS = sorted(
     page.parent.name for page in ROOT.glob("drivers/*/README.md") if TRY_IT.search(page.read_text())
 )
+# A polled device, one that reports events, a publisher and documents. The plant demo runs every simulator.
+IN_CI = {"s7", "dnp3", "mqtt", "hl7"}
 CHANGING = {"v"}  # fields of a printed message that differ from run to run
 
 
@@ -87,7 +89,9 @@ def follow_the_page(folder: Path) -> None:
 
 @pytest.mark.interop
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    "kind", [pytest.param(kind, marks=() if kind in IN_CI else pytest.mark.long) for kind in KINDS]
+)
 def test_walkthrough_produces_the_documented_output(kind: str, tmp_path: Path) -> None:
     for peer in ("mosquitto", "mosquitto_sub", "ip"):
         require(peer)

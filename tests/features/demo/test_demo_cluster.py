@@ -15,6 +15,7 @@ from rich.console import Console
 from gateway.cli.main import cli
 from gateway.features.demo import cluster as running
 from gateway.features.demo.ports import free_port
+from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
@@ -35,9 +36,7 @@ def run_for(seconds: float) -> tuple[int, str]:
     return code, console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
 
 
-@pytest.mark.parametrize(
-    "algorithm", ["raft", "pbft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab"))]
-)
+@pytest.mark.parametrize("algorithm", sample(["raft", "pbft", "paxos", "zab"], every=4))
 def test_writes_survive_the_kill_of_the_leader(algorithm: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)

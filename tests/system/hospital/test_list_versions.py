@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 STEPS = 16
 
 
-@seeds(3, of=60)
+@seeds(2, of=60)
 @pytest.mark.parametrize("is_complete", [True, False])
 def test_the_server_has_the_lists_of_the_senders(is_complete: bool, seed: int) -> None:
     records, events = Records(), list(history(seed, STEPS))

@@ -21,7 +21,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hospital]:
         yield created
 
 
-@seeds(3, of=20)
+@seeds(2, of=20)
 @pytest.mark.never_repeated
 def test_no_resource_belongs_to_another_person(site: Hospital, seed: int) -> None:
     fault = check_people(site, seed)

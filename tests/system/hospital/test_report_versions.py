@@ -27,7 +27,7 @@ def test_a_whole_text_keeps_the_comment_only_for_omitted_results(seed: int) -> N
     test_the_server_has_the_content_of_the_sender(Declared.WHOLE_TEXTS, seed)
 
 
-@seeds(6, of=60)
+@seeds(2, of=60)
 @pytest.mark.parametrize("declared", Declared)
 def test_the_server_has_the_content_of_the_sender(declared: Declared, seed: int) -> None:
     sender, records, sent = Sender(seed, declared), Records(), list[list[str]]()

@@ -166,7 +166,7 @@ class History:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    "seeds", [range(4), pytest.param(range(4, 40), marks=pytest.mark.long)], ids=["few", "many"]
+    "seeds", [range(2), pytest.param(range(2, 40), marks=pytest.mark.long)], ids=["few", "many"]
 )
 def test_histories_with_colliding_numbers(tmp_path, seeds):
     async def main():

@@ -11,7 +11,7 @@ from tests.system.hospital.result_model import Laboratory, chart, hl7
 pytestmark = pytest.mark.slow
 
 
-@seeds(8, of=300)
+@seeds(3, of=300)
 def test_the_chart_follows_from_the_set_of_messages(seed):
     messages = Laboratory(seed).messages
     transactions = {message: bundle("hl7/hl7-to-fhir", *hl7(message)) for message in messages}

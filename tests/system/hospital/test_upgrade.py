@@ -20,8 +20,8 @@ from tests.system.process import Gateway
 @pytest.mark.parametrize(
     ("commit", "generator_type", "histories"),
     [
-        (Release.V0_2_0_FIRST, Generator, 2),
-        (PREVIOUS_RELEASE, CollidingGenerator, 2),
+        (PREVIOUS_RELEASE, CollidingGenerator, 1),
+        pytest.param(PREVIOUS_RELEASE, CollidingGenerator, 2, marks=pytest.mark.long),
         pytest.param(Release.V0_2_0_FIRST, Generator, 12, marks=pytest.mark.long),
         pytest.param(Release.V0_2_0_SECOND, CollidingGenerator, 6, marks=pytest.mark.long),
         pytest.param(Release.V0_3_0, CollidingGenerator, 2, marks=pytest.mark.long),

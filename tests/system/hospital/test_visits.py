@@ -11,7 +11,7 @@ import pytest
 
 from tests.drivers.fhir.updates.identity_messages import History
 from tests.drivers.fhir.validation.map_rig import bundle
-from tests.support.seeds import seeds
+from tests.support.seeds import sample, seeds
 from tests.system.hospital.visit_model import (
     Event,
     Sender,
@@ -62,7 +62,7 @@ def test_a_merge_can_arrive_at_any_point_of_a_stay(seed: int) -> None:
         assert stored_visit(History(*order)) == expected_visit(messages), messages
 
 
-@pytest.mark.parametrize("order", list(permutations(range(4))), ids=str)
+@pytest.mark.parametrize("order", sample(permutations(range(4)), every=3), ids=str)
 def test_a_merge_and_a_short_stay_in_every_order_of_arrival(order: tuple[int, ...]) -> None:
     short = [Event(720, "A01", 700, "W0"), Event(740, "A02", 730, "W1"), Event(760, "A03", 750, "W1")]
     sent = translated(with_merge(short, 1), 1)

@@ -19,6 +19,7 @@ import pytest
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.support.outside_data import SHARED
 from tests.support.peers import mosquitto
+from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 from tests.system.listeners import PahoListener
 from tests.system.plant import ANSWERS_WITHIN, CountingUnits, counting_tags
@@ -44,7 +45,7 @@ def changes(values: list[Any]) -> list[Any]:
 
 @pytest.mark.interop
 @pytest.mark.outside_data(CAN_DATA)
-@pytest.mark.parametrize("ending", ["log", "asc", "blf"])
+@pytest.mark.parametrize("ending", sample(["log", "asc", "blf"], every=3))
 def test_a_tractor_gives_the_same_values_from_each_recording(
     ending: str, tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -22,7 +22,6 @@ from tests.system.waiting import READY_S, until
 
 pytestmark = pytest.mark.interop
 TAGS = {"count": {"type": "int"}, "fixed": {}}
-KILLS = 5
 
 
 @pytest.fixture
@@ -235,10 +234,11 @@ def has_backlog_arrived(sender, collector):
 @pytest.mark.kills
 @pytest.mark.timeout(300)
 @pytest.mark.never_repeated
-def test_kills_of_both_gateways_lose_nothing_and_repeat_almost_nothing(broker, pair):
+@pytest.mark.parametrize("kills", [2, pytest.param(5, marks=pytest.mark.long)])
+def test_kills_of_both_gateways_lose_nothing_and_repeat_almost_nothing(broker, pair, kills):
     sender, collector = pair
     total = 0
-    for victim in [collector, sender] * KILLS:
+    for victim in [collector, sender] * kills:
         publish(broker, [{"count": number} for number in range(total, total + 1500)])
         total += 1500
         victim.kill()

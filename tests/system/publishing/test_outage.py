@@ -160,7 +160,7 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.parametrize("fails_while_sending", [False, True])
+@pytest.mark.parametrize("fails_while_sending", [pytest.param(False, marks=pytest.mark.long), True])
 def test_thinned_buffer_covers_the_outage_and_reports_each_gap(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway], fails_while_sending: bool
 ) -> None:

@@ -98,7 +98,8 @@ def test_each_cycle_is_one_message_and_an_audited_acknowledgement(press, tmp_pat
 
 @pytest.mark.kills
 @pytest.mark.never_repeated
-def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp_path, make_gateway):
+@pytest.mark.parametrize("kills", [4, pytest.param(8, marks=pytest.mark.long)])
+def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp_path, make_gateway, kills):
     with postgres() as server:
         database = server.create_database()
         database.execute("CREATE TABLE cycles (time timestamptz, serial int, force int)", as_owner=True)
@@ -111,7 +112,7 @@ def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp
             press.finish_part(100)
             press.complete_handshake()
         chance = random.Random(1)
-        for serial in range(1, 9):
+        for serial in range(1, kills + 1):
             press.finish_part(serial, force=serial * 2)
             for _ in range(chance.randrange(300)):  # until some step of the handshake
                 if press.is_acknowledged:
@@ -122,10 +123,10 @@ def test_every_acknowledged_part_is_a_row_in_postgresql_despite_kills(press, tmp
             gateway.start()
             press.complete_handshake()
         query = "SELECT serial, force FROM cycles ORDER BY time"
-        until(lambda: (8, 16) in database.query(query), "the last row")
+        until(lambda: (kills, kills * 2) in database.query(query), "the last row")
         rows = database.query(query)
     assert rows[:2] == [(100, 90)] * 2
-    assert list(dict.fromkeys(rows[2:])) == [(serial, serial * 2) for serial in range(1, 9)]
+    assert list(dict.fromkeys(rows[2:])) == [(serial, serial * 2) for serial in range(1, kills + 1)]
 
 
 def test_a_dead_device_raises_an_alarm_and_its_trigger_is_served_later(press, background, make_gateway):
