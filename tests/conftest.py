@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import itertools
 import os
+import re
 import signal
 import tempfile
 import uuid
@@ -31,6 +33,7 @@ if memory_mount(Path(tempfile.gettempdir())):  # each gateway would warn that it
 os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 pytest_plugins = [
     "tests.harness.tiers",  # first: the others import it
+    "tests.support.diagonals",
     "tests.support.fuzz",
     "tests.support.outside_data",
     "tests.support.planted_patients",
@@ -97,6 +100,15 @@ def pytest_sessionstart() -> None:
     """Make the process-wide side effects of in-process commands the same for all tests."""
     os.nice = lambda _step: 0  # otherwise all tests after `gateway backup` would run at low priority
     patch_asyncio()
+
+
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Like pytest's own fixture, which lists the folders of all earlier tests to find a free number."""
+    prefix = str(tmp_path_factory.getbasetemp() / re.sub(r"\W", "_", request.node.name)[:30])
+    path = Path(next(name for n in itertools.count() if not os.path.lexists(name := f"{prefix}{n}")))
+    path.mkdir(mode=0o700)
+    return path
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from gateway.core.health import admission, peer_log
 from gateway.core.health.admission import RESERVE_MAX, ConnectionTable, Decision, EvictionPolicy, Phase
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 
 S = 1_000_000_000
 
@@ -179,7 +180,7 @@ def test_share_never_closes_the_only_connection_of_another_host(names: tuple[str
     assert connect(table, "a2", 1000 * S) == "a1"
 
 
-@pytest.mark.parametrize("seed", range(20))
+@seeds(6, of=20)
 def test_share_serves_other_hosts_whatever_one_host_does(seed: int) -> None:
     chance, now_ns = random.Random(seed), 0
     limit, polling = chance.choice([4, 5, 16]), chance.choice([0, 0.5, 1])

@@ -13,6 +13,7 @@ from gateway.disk.record import FOOTER
 from gateway.disk.segment import Scanner
 from gateway.disk.writer import LogSettings
 from tests.disk.faulty import Crash, FaultyFileSystem
+from tests.support.seeds import seeds
 
 
 class Rig:
@@ -109,7 +110,7 @@ def test_recovery_reports_a_torn_write_but_not_padding() -> None:
     assert [cut.offset for cut in Rig(rig.disk).recovered.cuts] == [rig.log.active.committed]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@seeds(6, of=20)
 def test_a_power_cut_at_any_operation_loses_no_committed_record(seed: int) -> None:
     for step in range(1, 60):
         rig = Rig(FaultyFileSystem(seed), segment_bytes=1000, padding_bytes=400)

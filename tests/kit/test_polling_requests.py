@@ -17,6 +17,7 @@ from gateway.kit.line_queue import LineQueue
 from gateway.kit.polling import Polling, Reading
 from tests.aio.memory import LoopClock
 from tests.kit.recording_sink import RecordingSink
+from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns, run
 
 S, WIDTH, LOST = 10**9, 6, "bad/comm-lost"
@@ -199,7 +200,7 @@ def test_a_slow_device_on_a_free_line_is_no_overload():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(20))
+@seeds(6, of=20)
 def test_values_keep_their_order_and_time_whatever_happens(seed):
     rng = random.Random(seed)
 

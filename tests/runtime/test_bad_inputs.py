@@ -228,6 +228,7 @@ def test_a_calculated_tag_does_not_hide_the_loss_of_its_device(tmp_path, calcula
     play(tmp_path, story, site=site.replace("good(power), scan: 1s", calculated))
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("tested", ["level", "double"])
 @pytest.mark.parametrize(("limit", "early"), [("2m", (None, "bad/not-yet-read")), ("never", (True, "good"))])
 def test_a_device_that_sends_rarely_is_not_lost_before_stale_after(tmp_path, tested, limit, early):

@@ -62,6 +62,7 @@ async def recorded(plant, name="energy"):
     return sum(row["more"]["delta"] or 0 for row in rows)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(("change", "used"), [({"scale": 10}, 37), ({"port": 5031}, 10)])
 def test_all_figures_leave_out_the_same_step(tmp_path, change, used, restarts):
@@ -152,6 +153,7 @@ def test_a_wrong_label_can_be_declared_afterwards(tmp_path):
     play(tmp_path, story, restarts=False)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(
     ("change", "year", "lowest"),

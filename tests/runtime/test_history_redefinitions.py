@@ -30,6 +30,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_redefinition_is_not_a_rise(tmp_path, change, restarts):

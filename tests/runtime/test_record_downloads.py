@@ -14,6 +14,7 @@ async def status(cell):
     return (await cell.get("/v1/status"))["services"]["records"][0]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("ack_scan", ["fast", "slow"])
 @pytest.mark.parametrize(("on", "moved"), [("change", 900), ("rise", 0)])
 def test_a_download_that_moves_the_tags_causes_no_write_and_no_record(tmp_path, ack_scan, on, moved):

@@ -5,6 +5,7 @@ import gc
 import json
 import weakref
 
+import pytest
 import yaml
 
 from bench.soak.census import count_objects
@@ -45,6 +46,8 @@ def count_delivery_state():
     return {name: count for name, count in counts.items() if any(part in name for part in owners)}
 
 
+@pytest.mark.slow
+@pytest.mark.own_process  # the census would visit the objects of all other tests
 def test_removed_rules_and_uplinks_are_forgotten(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "FINISHED_MAX", 2)
     site = VirtualSite(tmp_path)

@@ -95,6 +95,7 @@ def test_swapped_addresses_can_be_corrected(tmp_path):
     play(tmp_path, story, restarts=False)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize(
     "answer",
@@ -117,6 +118,7 @@ def test_a_start_warns_until_the_swap_is_explained(tmp_path, answer, restarts):
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("way_out", ["uid", "release"])
 @pytest.mark.parametrize(("name", "tag"), [("e", "a"), ("d", "x")])
 def test_an_inhibit_of_an_earlier_release_survives_a_rename_by_hand(tmp_path, name, tag, way_out):
@@ -168,6 +170,7 @@ def test_a_total_returns_with_its_expression(tmp_path, restarts):
     play(tmp_path, story, restarts=restarts)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("answer", ["undone", "renamed", "corrected"])
 def test_a_start_with_swapped_devices_sets_their_state_aside(tmp_path, answer, restarts):

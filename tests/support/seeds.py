@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import pytest
 
@@ -19,3 +19,9 @@ def sample(cases: Iterable[object], *, every: int, first: int = 0) -> list[objec
         pytest.param(case, marks=() if index % every == first else pytest.mark.long)
         for index, case in enumerate(cases)
     ]
+
+
+def chosen(cases: Collection[str], *kept: str) -> list[object]:
+    """Return the values of one parameter. All but those in `kept` are marked `long`."""
+    assert set(kept) <= set(cases), f"no such case: {set(kept) - set(cases)}"
+    return [pytest.param(case, marks=() if case in kept else pytest.mark.long) for case in cases]

@@ -73,6 +73,7 @@ def test_full_table_matches_the_snapshot() -> None:
 SIZES = list(itertools.product([20, 40, 80, 120, 200], [5, 10, 24, 40]))
 
 
+@pytest.mark.diagonal
 @pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), SIZES)
 @pytest.mark.parametrize("copies", [0, 1, 20])

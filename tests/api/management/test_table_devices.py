@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
-
 import pytest
 
 from gateway.config.load import load
@@ -52,7 +50,9 @@ def meanings(device, names):
     return {name: dict(device.tags[name].model) for name in names}
 
 
-@pytest.mark.parametrize(("source", "target"), list(itertools.product(INHERITED, [*INHERITED, None])))
+@pytest.mark.diagonal
+@pytest.mark.parametrize("target", [None, *INHERITED])
+@pytest.mark.parametrize("source", INHERITED)
 def test_copied_tags_mean_the_same_whatever_both_devices_inherit(rig, source, target):
     twin = f'  twin: {{link: plc, unit: 3, {target} tags: {{b: {{at: "hr:6", type: int32}}}}}}\n'
     meter = f"  meter: {{link: plc, unit: 77, {source} tags: {TAGS}}}\n"
@@ -178,6 +178,7 @@ def test_a_decimal_comma_does_not_split_an_invalid_value(rig, cell, is_ambiguous
     assert [error["column"] for error in errors] == ["invalid"] * is_ambiguous
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("header", ["device;link;unit;use", "Name;Link;Unit ID;Template"])
 @pytest.mark.parametrize("unit", ["010", "10,0"])
 def test_usual_titles_and_formatted_integers(rig, header, unit):

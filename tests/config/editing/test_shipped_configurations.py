@@ -108,6 +108,7 @@ def check_edits(site, nodes, chance):
             assert site.edit(op("remove", [*path, text]), files=files) == site.files, path
 
 
+@pytest.mark.diagonal
 @each_site
 @pytest.mark.parametrize("newline", [b"\n", b"\r\n"], ids=["LF", "CRLF"])
 def test_edits_keep_all_other_lines(main, newline):

@@ -32,6 +32,7 @@ def site(tmp_path):
     return site
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("source", [KILOWATTS, KILOWATTS.replace("kW", "W")], ids=["unit", "factor"])
 @pytest.mark.parametrize("option", ["--keep", "--accept"])
 def test_a_factor_in_the_address_is_not_combined_with_the_users(site, source, option):
@@ -42,6 +43,7 @@ def test_a_factor_in_the_address_is_not_combined_with_the_users(site, source, op
     assert ("scale" in text, "0.0005" in text) == (option == "--keep", option == "--accept")
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("key", ["scale: 0.001", "unit: W", 'at: "0x100:32|16@1+"'])
 @pytest.mark.parametrize("option", ["--keep", "--accept"])
 def test_a_devices_override_conflicts_with_a_change_of_its_map(site, key, option):
@@ -99,6 +101,7 @@ def test_a_devices_scale_follows_a_signal_that_only_moves(site):
     assert "scale: 2" in site.text()
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("bits", ["0|16", "24|32"])
 @pytest.mark.parametrize("factor", ["0.5,0", "0.25,0", "0.5,-10"])
 @pytest.mark.parametrize("owner", ["maps/BMS", "b"])

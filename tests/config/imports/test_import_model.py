@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from tests.config.imports.import_rig import ImportSite
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -151,7 +152,7 @@ def marked(mark, output):
     return {line.split()[1].rpartition("/")[2] for line in output.splitlines() if line.startswith(mark)}
 
 
-@pytest.mark.parametrize("seed", range(8))
+@seeds(3, of=8)
 def test_the_site_has_the_changes_of_both_sides(tmp_path, seed):
     history = History(ImportSite(tmp_path), seed)
     for _ in range(4):

@@ -72,6 +72,7 @@ devices: {d: {link: s, use: press, tags: {shared: {unit: K}, own: {at: "ns=2;i=1
 """
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("name", ["own", "shared"])
 @pytest.mark.parametrize(
     ("key", "value", "path"),

@@ -43,6 +43,7 @@ def convert(folder, body, source, target):
     return data_set_bytes((folder / "out").read_bytes())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("syntax", [IMPLICIT, EXPLICIT, DEFLATED])
 @pytest.mark.parametrize(
     "name",

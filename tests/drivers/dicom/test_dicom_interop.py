@@ -54,6 +54,7 @@ def test_invalid_pdu_ends_only_its_association(run_scenario) -> None:
     run_scenario(associations.invalid_pdus)
 
 
+@pytest.mark.long
 def test_objects_are_rejected_when_storage_is_full(run_scenario) -> None:
     run_scenario(storage.full_queue)
 
@@ -62,6 +63,7 @@ def test_full_disk_is_reported_and_recovers(run_scenario) -> None:
     run_scenario(storage.full_disk)
 
 
+@pytest.mark.long
 def test_wireshark_reads_what_the_gateway_sends(run_scenario) -> None:
     require("tshark")
     run_scenario(storage.wireshark_capture)
@@ -89,6 +91,7 @@ def test_object_with_mismatched_sop_class(run_scenario) -> None:
     run_scenario(storage.mismatched_sop_class)
 
 
+@pytest.mark.long
 def test_object_that_archive_does_not_accept(run_scenario) -> None:
     run_scenario(storage.object_aborted_by_archive)
 
@@ -101,12 +104,12 @@ def test_late_commitment_does_not_block_other_objects(run_scenario) -> None:
     run_scenario(commitment.late_commitment)
 
 
-@pytest.mark.cold_start  # so that the commands import the DICOM libraries in their own way
 def test_studies_are_fetched_manually(run_scenario) -> None:
     require("Orthanc")
     run_scenario(fetching.manual_fetch)
 
 
+@pytest.mark.cold_start  # so that the command imports the DICOM libraries in its own way
 def test_cancelled_fetch_is_cancelled_at_the_archive(run_scenario) -> None:
     run_scenario(fetching.cancel_retrieval)
 

@@ -1,6 +1,6 @@
 """Test each service against dcmtk and Orthanc, in both roles, with and without TLS (`scenarios/services.py`).
 
-The fastest test of each kind is in `test_dicom_interop.py` and is part of every run.
+CI has each peer once, and only Orthanc with TLS.
 """
 
 from __future__ import annotations
@@ -23,10 +23,12 @@ def test_every_service_with_dcmtk(run_scenario) -> None:
     run_scenario(services.dcmtk)
 
 
+@pytest.mark.long
 def test_every_service_with_dcmtk_and_tls(run_scenario) -> None:
     run_scenario(services.dcmtk_with_tls)
 
 
+@pytest.mark.long
 def test_every_service_with_orthanc(run_scenario) -> None:
     require("Orthanc")
     run_scenario(services.orthanc)

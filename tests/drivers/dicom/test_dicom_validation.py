@@ -10,6 +10,7 @@ import pytest
 from pydicom.filereader import dcmread
 
 from drivers.dicom.validation import validate
+from tests.support.seeds import sample
 
 FILES = Path(pydicom.data.__file__).parent / "test_files"
 
@@ -47,6 +48,6 @@ def test_non_dicom_file_is_reported() -> None:
     assert findings_of(b"%PDF-1.4") == [("", "no DICM after the preamble")]
 
 
-@pytest.mark.parametrize("size", range(0, 4000, 37))
+@pytest.mark.parametrize("size", sample(range(0, 4000, 37), every=4))
 def test_truncated_file_gets_a_verdict(size: int) -> None:
     assert validate((FILES / "MR_small.dcm").read_bytes()[:size]).summary

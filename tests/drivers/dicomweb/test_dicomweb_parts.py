@@ -14,6 +14,7 @@ from drivers.dicom.child.web_parts import WebJobs
 from drivers.dicom.wire.json_model import json_attribute
 from drivers.dicomweb.scratch import file_chunks
 from tests.drivers.dicom.sample_image import IMAGE
+from tests.support.seeds import sample
 
 SAMPLES = ("CT_small", "rtplan", "MR_small_bigendian", "image_dfl", "test-SR", "JPEG2000", "waveform_ecg")
 NAMES = sorted((IMAGE.parents[1] / "charset_files").glob("chr*.dcm"))
@@ -50,7 +51,9 @@ def assert_same(ours: dict, theirs: dict) -> None:
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    "path", [*(IMAGE.with_name(f"{name}.dcm") for name in SAMPLES), *NAMES], ids=lambda path: path.stem
+    "path",
+    sample([*(IMAGE.with_name(f"{name}.dcm") for name in SAMPLES), *NAMES], every=2),
+    ids=lambda path: path.stem,
 )
 def test_metadata_matches_pydicom(tmp_path, path) -> None:
     with warnings.catch_warnings(action="ignore"):

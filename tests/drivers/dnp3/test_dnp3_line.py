@@ -335,6 +335,7 @@ def test_every_event_arrives_and_repeats_only_after_a_missing_confirm(block: int
     assert sum(len(line.successes) for line in lines) > 60
 
 
+@pytest.mark.diagonal
 @pytest.mark.integration
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @pytest.mark.parametrize("is_wary", [False, True], ids=["plain", "wary"])

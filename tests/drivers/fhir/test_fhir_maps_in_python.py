@@ -20,7 +20,11 @@ MAPS = [
 CHANGED_IN_R4B = ("ActivityDefinition", "PlanDefinition", "Evidence", "Medicinal", "SubstanceS")
 
 
-@pytest.mark.parametrize("path", MAPS, ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "path",  # `hl7-to-fhir` includes the other maps of its folder that write transactions
+    [pytest.param(path, marks=[pytest.mark.long] * path.match("hl7/[!h]*-to-fhir.yaml")) for path in MAPS],
+    ids=lambda path: path.stem,
+)
 def test_a_python_program_reads_every_resource(path):
     written = [
         (name, document) for name, document in outputs(load_document_map(path)) if document.type == "fhir"

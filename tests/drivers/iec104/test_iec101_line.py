@@ -14,6 +14,7 @@ from gateway.core.command import Outcome
 from gateway.core.errors import ConfigError
 from tests.drivers.iec104.line_rig import CODEC, DeviceServer, addressed_to, site
 from tests.drivers.iec104.plant import compile_parts, driven
+from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns
 
 both_procedures = pytest.mark.parametrize("is_balanced", [False, True])
@@ -98,7 +99,7 @@ def test_a_dead_station_does_not_block_the_line():
 
 
 @both_procedures
-@pytest.mark.parametrize("seed", range(8))
+@seeds(3, of=8)
 def test_noise_and_cuts_neither_lose_nor_repeat_an_event_or_a_command(is_balanced, seed):
     rng = random.Random(seed)
 

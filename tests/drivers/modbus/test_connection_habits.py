@@ -119,6 +119,7 @@ def qualities(rig: Rig) -> set[str]:
     return {text for _at, _point, _value, text in rig.shown.history}
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("depth", [1, 4])
 @pytest.mark.parametrize("attempts", [1, 3])
 @pytest.mark.parametrize("after", [1, 3, 25])

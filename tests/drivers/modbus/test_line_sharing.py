@@ -22,6 +22,7 @@ from drivers.modbus.wire.rtu import FrameKinds, Framer
 from gateway.core.command import Command, Outcome
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.drivers.modbus.rig import RecordingSink, compile_link_parts
+from tests.support.seeds import sample
 from tests.support.virtual_time import now_ns, run
 
 S = 1_000_000_000
@@ -118,7 +119,7 @@ def poll_units(
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("every", ["500ms", "continuous"])
+@pytest.mark.parametrize("every", sample(["500ms", "continuous"], every=2))
 def test_three_dead_slaves_of_32_cost_the_others_less_than_5_percent(every: str) -> None:
     # 100 s cover one full round of retries, one for each dead slave.
     undisturbed = poll_units([*LIVING], every=every, seconds=110)

@@ -9,13 +9,14 @@ import pytest
 
 from tests.drivers.modbus.rig import Rig, driven
 from tests.drivers.modbus.simulated import SimulatedPlc
+from tests.support.seeds import sample
 
 pytestmark = pytest.mark.slow
 
 MAPS = sorted(path.stem for path in Path("translation_maps/modbus").glob("*.yaml"))
 
 
-@pytest.mark.parametrize("name", MAPS)
+@pytest.mark.parametrize("name", sample(MAPS, every=6))
 def test_a_simulated_device_of_every_map_reads_good(name: str) -> None:
     link = "links: {plc: {driver: modbus, host: 10.0.0.5}}\n"
     site = f"{link}devices: {{d: {{link: plc, unit: 1, use: {name}}}}}\n"

@@ -22,6 +22,7 @@ from tests.drivers.modbus.rig import Plc, driven
 from tests.drivers.modbus.sunspec_devices import chain, inverter, model, reference_values, serve
 from tests.support.declared_limits import reaches
 from tests.support.outside_data import SHARED
+from tests.support.seeds import sample
 from tests.support.virtual_time import run
 
 ALL = range(0xFFFF)
@@ -77,7 +78,9 @@ def test_inverters_strings_meters_and_batteries_agree_with_pysunspec2():
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("number", sorted(number for number in definitions() if number < 1000))
+@pytest.mark.parametrize(
+    "number", sample(sorted(number for number in definitions() if number < 1000), every=5)
+)
 def test_every_standard_model_agrees_with_pysunspec2(number):
     compare(chain(model(number)))
 

@@ -45,6 +45,7 @@ def add(rig, folder, devices):
     rig.driver._discovery.release()
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     ("pattern", "template", "topic"),
     [("z/+", "./up", "z/a/up"), ("z/#", "./up", "z/a/up"), ("z/+", "hub", "hub"), ("z/+", "seen", "seen")],

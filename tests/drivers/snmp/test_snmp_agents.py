@@ -29,6 +29,7 @@ from tests.drivers.snmp.snmp_rig import (
     serving_agent,
 )
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +54,7 @@ def last_ten(disk):
     return [disk.last(f"d/t{n}") for n in range(10)]
 
 
-@pytest.mark.parametrize("seed", range(25))
+@seeds(8, of=25)
 def test_every_object_that_can_be_read_alone_is_read_and_no_other(tmp_path, seed):
     rng = random.Random(seed)
     faults = {name: rng.choice(list(QUALITIES)) for name in rng.sample([*NAMES, UPTIME], rng.randint(0, 5))}

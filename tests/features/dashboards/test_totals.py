@@ -171,6 +171,7 @@ def test_bars_follow_a_rename_and_never_mix_units(tmp_path):
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("correction", [{"scale": 10}, {"unit": "MWh"}])
 def test_a_corrected_counter_gives_no_false_total(tmp_path, correction, restarts):

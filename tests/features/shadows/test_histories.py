@@ -122,7 +122,7 @@ def _histories(seed: int, *, loses_disks: bool) -> Iterator[World]:
         yield world
 
 
-@seeds(5, of=70)
+@seeds(3, of=70)
 def test_all_sites_converge_on_the_changes_that_were_not_replaced(seed: int) -> None:
     for world in _histories(seed, loses_disks=False):
         first, *others = [_alive(replica) for replica in world.sites.values()]
@@ -134,7 +134,7 @@ def test_all_sites_converge_on_the_changes_that_were_not_replaced(seed: int) -> 
                 assert actual == expected or (not actual and path not in first)
 
 
-@seeds(5, of=30)
+@seeds(3, of=30)
 def test_all_sites_converge_after_disks_were_lost(seed: int) -> None:
     for world in _histories(seed, loses_disks=True):
         first, *others = [_alive(replica) for replica in world.sites.values()]

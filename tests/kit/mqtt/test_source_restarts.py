@@ -92,30 +92,33 @@ def test_kill_loses_no_message(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("version", "how"),
+    ("version", "how", "total"),
     [
-        ("5", "stop"),
-        ("3.1.1", "kill"),
-        pytest.param("5", "kill", marks=pytest.mark.long),
-        pytest.param("3.1.1", "stop", marks=pytest.mark.long),
+        ("5", "stop", 6000),
+        ("3.1.1", "kill", 6000),
+        *(
+            pytest.param(version, how, 12_000, marks=pytest.mark.long)
+            for version in ("5", "3.1.1")
+            for how in ("stop", "kill")
+        ),
     ],
 )
-def test_repeated_restarts_under_load(tmp_path, version, how):
+def test_repeated_restarts_under_load(tmp_path, version, how, total):
     with running(tmp_path, version) as (broker, gateway):
-        for first in range(1, 12_000, 3000):
+        for first in range(1, total, 3000):
             publishing = threading.Thread(target=publish, args=(broker, range(first, first + 3000)))
             publishing.start()
             await_count(gateway, first + 100)
             getattr(gateway, how)()
             publishing.join()
             start(gateway)
-        publish(broker, [12_001])
-        await_count(gateway, 12_001)
+        publish(broker, [total + 1])
+        await_count(gateway, total + 1)
         gateway.stop()
         values = [value for value, _ in stored(gateway)]
-    assert list(dict.fromkeys(values)) == list(range(1, 12_002))
+    assert list(dict.fromkeys(values)) == list(range(1, total + 2))
     if how == "stop":
-        assert len(values) == 12_001
+        assert len(values) == total + 1
 
 
 @pytest.mark.parametrize("is_persistent", [True, False])

@@ -17,6 +17,7 @@ from gateway.core.point import Value
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.commands.audit import INTERRUPTED, Audit, KnownCommand
 from tests.disk.faulty import Crash, FaultyFileSystem
+from tests.support.seeds import seeds
 
 DIRECTORY = Path("/var/audit")
 NOW = 1_700_000_000_000_000_000
@@ -112,7 +113,7 @@ def test_every_complete_line_survives_truncation_at_any_byte() -> None:
         assert outcomes(later.taken) == expected | {"later": Outcome.UNKNOWN}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@seeds(2, of=4)
 def test_accepted_commands_survive_a_crash_at_any_operation(seed: int) -> None:
     def run(disk: FaultyFileSystem) -> tuple[list[str], list[str]]:
         accepted: list[str] = []

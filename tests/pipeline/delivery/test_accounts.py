@@ -254,6 +254,7 @@ def test_without_an_alarm_list_only_an_acknowledgement_of_the_current_loss_count
     play(story)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("more", ["", ALARMS, TAG_ALARM], ids=["defaults", "system alarms", "tag alarm"])
 @pytest.mark.parametrize(
     "request_line", ["POST /v1/losses/acknowledge", "PUT /v1/alarms?name=g:data%20lost&do=acknowledge"]

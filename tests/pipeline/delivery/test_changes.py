@@ -31,6 +31,7 @@ def play(tmp_path):
     return partial(play_story, tmp_path)
 
 
+@pytest.mark.diagonal
 @HOW
 @pytest.mark.parametrize("names", [["vu"], ["vu", "uv"], ["wv", "uv", "xv", "uv"], ["wu"]], ids=" ".join)
 def test_a_backlog_stays_with_its_broker(play, how, names):
@@ -106,6 +107,7 @@ def test_the_events_of_a_server_follow_a_rename(play, how):
     play(story)
 
 
+@pytest.mark.diagonal
 @HOW
 @pytest.mark.parametrize("where", ["north", "south"])
 def test_a_record_is_not_selected_again(play, how, where):
@@ -121,6 +123,7 @@ def test_a_record_is_not_selected_again(play, how, where):
     play(story)
 
 
+@pytest.mark.diagonal
 @HOW
 @pytest.mark.parametrize(("topic", "old"), [(TOPIC, "t/d/a"), ("{line}/{tag}", "unknown/a")])
 def test_a_rule_with_a_uid_delivers_what_it_no_longer_selects(play, how, topic, old):
@@ -238,6 +241,7 @@ def test_waiting_values_keep_their_name_after_a_register_is_inserted(play, how):
     play(story)
 
 
+@pytest.mark.diagonal
 @HOW
 @pytest.mark.parametrize(
     ("tags", "is_set_aside"),

@@ -11,11 +11,12 @@ from gateway.core.aggregates.time_functions import FunctionCall
 from gateway.pipeline.views.history import span_quality
 from tests.pipeline.journal.historian_model import FAN, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS as S
+from tests.support.seeds import seeds
 
 DELTA = (FunctionCall("delta"),)
 
 
-@pytest.mark.parametrize("seed", range(16))
+@seeds(6, of=16)
 def test_a_good_delta_is_the_rise_that_was_read_in_its_span(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

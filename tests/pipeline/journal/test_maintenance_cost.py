@@ -18,6 +18,7 @@ from gateway.disk.writer_thread import WriterThread
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import DAY_NS, SECOND_NS, Bench, N
+from tests.support.seeds import seeds
 from tests.system.waiting import until
 
 
@@ -56,7 +57,7 @@ def test_maintenance_and_statistics_do_not_grow_with_the_number_of_segments() ->
     assert len(journal.segments(N)) > 43
 
 
-@pytest.mark.parametrize("seed", range(4))
+@seeds(2, of=4)
 def test_cached_totals_equal_a_full_pass(seed: int) -> None:
     chance = random.Random(seed)
     settings = JournalSettings(segment_bytes=1600, compression=Compression.ZSTD)

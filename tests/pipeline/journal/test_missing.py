@@ -15,6 +15,7 @@ from gateway.pipeline.journal.inspection import inspect_journal
 from gateway.pipeline.journal.inventory import MissingRange
 from tests.disk.faulty import FaultyFileSystem, Inode
 from tests.pipeline.journal.support import JOURNAL_DIR, SECOND_NS, Bench, N, numbers
+from tests.support.seeds import seeds
 
 Files = list[Path]
 STREAMS = "ab"
@@ -137,7 +138,7 @@ def test_missing_file_with_only_delivered_records_counts_as_no_drop() -> None:
     assert after.cursor("c", streams="a").dropped == 0
 
 
-@pytest.mark.parametrize("seed", range(6))
+@seeds(3, of=6)
 def test_deliberately_deleted_segments_are_not_reported_as_missing(seed: int) -> None:
     disk, chance = FaultyFileSystem(seed), random.Random(seed)
     last = (0, 0)

@@ -9,6 +9,7 @@ from gateway.pipeline.journal.lanes import lane_positions
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.pipeline.journal.support import Bench, N, read_all
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 
 
 def put(bench, committed):
@@ -17,7 +18,7 @@ def put(bench, committed):
     group.on_commit(lambda seq=bench.seq: committed.append(seq))
 
 
-@pytest.mark.parametrize("seed", range(4))
+@seeds(2, of=4)
 def test_power_cut_at_every_operation(seed):
     for operation in range(1, 1000):
         disk, committed = FaultyFileSystem(seed), [0]

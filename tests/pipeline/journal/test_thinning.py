@@ -135,6 +135,7 @@ def test_thinning_spares_other_cursors_records_and_removes_unneeded_ones() -> No
     assert len(remaining) < 400
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("kind", [BatchKind.SCAN, BatchKind.EVENT])
 @pytest.mark.parametrize("max_bytes", [MAX_BYTES // 2, MAX_BYTES])
 def test_a_backlog_is_thinned_whether_or_not_another_one_can_be(kind: BatchKind, max_bytes: int) -> None:

@@ -18,6 +18,7 @@ from gateway.pipeline.translate.documents.document_zone import SourceZone
 from tests.pipeline.maps.hl7_input import translate_hl7, translator
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     ("time", "sent", "zone", "expected", "warns"),
     [

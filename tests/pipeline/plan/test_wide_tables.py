@@ -28,6 +28,7 @@ READERS = {
 }
 
 
+@pytest.mark.diagonal
 @reaches("gateway.core.encoding.csv_reader.COLUMNS_MAX")
 @pytest.mark.parametrize("header", READERS)
 @pytest.mark.parametrize("line", [1, 2])

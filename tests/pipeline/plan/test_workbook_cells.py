@@ -12,6 +12,7 @@ from gateway.pipeline.plan.tables.tag_sheet import read_tag_sheet
 from gateway.pipeline.plan.tables.workbook_child import read
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("top", [0, 3])
 @pytest.mark.parametrize("left", [0, 1, 2, 600])
 def test_margins_do_not_change_the_cells(top, left):

@@ -18,6 +18,7 @@ def alarms_after(gateway: Surroundings, kind: Kind, name: str, state: State, sec
     return gateway.after(seconds)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("period_s", [1, 5, 20])
 @pytest.mark.parametrize("other", [State.DOWN, State.STARTING])
 @pytest.mark.parametrize(

@@ -3,8 +3,6 @@
 import json
 import random
 
-import pytest
-
 from gateway.config.load import load
 from gateway.config.resolve.outlines import outline_of
 from gateway.core.changes.outline import Succession
@@ -14,6 +12,7 @@ from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.status import recorded_tags
 from gateway.pipeline.status.recorded_tags import FILE, ConfiguredTags, RecordedTags
 from gateway.pipeline.views.tag_lineage import Lineage
+from tests.support.seeds import seeds
 
 SITE = """
 version: 1
@@ -35,7 +34,7 @@ def write_device(directory, number, rng):
     )
 
 
-@pytest.mark.parametrize("seed", range(3))
+@seeds(1, of=3)
 def test_an_update_encodes_one_device_and_equals_a_full_one(tmp_path, monkeypatch, seed):
     rng, site, expected, encoded, available = random.Random(seed), None, Lineage(), [], kinds()
     scalings_of = recorded_tags.scalings_of

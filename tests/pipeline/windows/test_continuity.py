@@ -10,6 +10,7 @@ from tests.pipeline.windows.span_rig import SpanSite
 
 EVENTS = ["reload", "restart", "takeover", "cold takeover"]
 MOMENTS = range(28, 43)  # around the end of each kind of span
+NEAREST = (29, 30, 31, 35, 40)
 CALCULATED = {
     "double": "expr: load * 2",
     "added": "expr: prev + load, start: 0",
@@ -67,9 +68,10 @@ def sound_tags(event):
     return {n: keys for n, keys in (CALCULATED | WINDOWS).items() if n != "integral" or event not in WITH_GAP}
 
 
+@pytest.mark.parametrize("moments", [NEAREST, pytest.param(MOMENTS, marks=pytest.mark.long)])
 @pytest.mark.parametrize("event", EVENTS)
-def test_a_result_is_that_of_an_uninterrupted_run_or_marked(tmp_path, event):
-    check_law(tmp_path, sound_tags(event), event, MOMENTS)
+def test_a_result_is_that_of_an_uninterrupted_run_or_marked(tmp_path, event, moments):
+    check_law(tmp_path, sound_tags(event), event, moments)
 
 
 @pytest.mark.long

@@ -3,8 +3,6 @@
 import asyncio
 import random
 
-import pytest
-
 from gateway.config.load import load
 from gateway.config.resolve.discovered_tags import DISCOVERED_AT, DiscoveredPath, parse_discovered
 from gateway.core.errors import ConfigError
@@ -16,6 +14,7 @@ from gateway.runtime.discovery.discovered_tags import SPAN_NS, UPDATES_MAX, Disc
 from gateway.runtime.discovery.tag_proposals import TRIALS_MAX, TagProposal, decide
 from tests.aio.memory import LoopClock
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 from tests.support.virtual_time import now_ns, run
 
 SITE = """
@@ -124,7 +123,7 @@ def decide_without(proposals, unusable):
     return len(trials)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@seeds(4, of=10)
 def test_the_result_is_as_if_the_device_lacked_the_unusable_tags(tmp_path, seed):
     chance, path, names = random.Random(seed), tmp_path / "press", [f"t{number}" for number in range(16)]
     unusable, expected = chance.sample(names, 3), parse_discovered(b"")

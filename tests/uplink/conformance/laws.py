@@ -215,6 +215,8 @@ LAWS: dict[str, Callable[[Trial], None]] = {
         blocking_buffer, accounting,
     )
 }  # fmt: skip
+# The other laws depend mostly on the engine that the batching uplinks share. CI checks them with HTTP.
+SINK_LAWS = ("delivery", "refusal", "hang", "lost_response", "partial_acceptance")
 
 
 def laws_of(kind: str) -> list[str]:

@@ -8,10 +8,10 @@ from asyncmy.errors import ProgrammingError
 from click.testing import CliRunner
 
 from gateway.cli.uplinks import uplinks
-from tests.support.seeds import sample
+from tests.support.seeds import chosen, sample
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until
-from tests.uplink.conformance.laws import check_law, laws_of
+from tests.uplink.conformance.laws import SINK_LAWS, check_law, laws_of
 from tests.uplink.conformance.rig import Rig
 from tests.uplink.conformance.trial import UPLINK, Trial
 
@@ -79,7 +79,7 @@ def trial(database, tmp_path):
     no_tracebacks([trial.gateway])
 
 
-@pytest.mark.parametrize("law", laws_of("mysql"))
+@pytest.mark.parametrize("law", chosen(laws_of("mysql"), *SINK_LAWS))
 def test_law(law, database, tmp_path):
     check_law(law, SamplesRig(database), tmp_path)
 

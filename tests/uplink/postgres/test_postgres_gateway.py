@@ -7,11 +7,11 @@ import asyncpg
 import pytest
 
 from tests.support.postgres import TEST_SETTINGS, pgbouncer, postgres
-from tests.support.seeds import sample
+from tests.support.seeds import chosen, sample
 from tests.system.plant import counting_tags
 from tests.system.process import dump_journal, no_tracebacks
 from tests.system.waiting import Background, until
-from tests.uplink.conformance.laws import check_law, laws_of
+from tests.uplink.conformance.laws import SINK_LAWS, check_law, laws_of
 from tests.uplink.conformance.rig import Rig
 from tests.uplink.conformance.trial import UPLINK, Trial
 
@@ -88,7 +88,7 @@ def trial_of(rig, folder):
     no_tracebacks([trial.gateway])
 
 
-@pytest.mark.parametrize("law", laws_of("postgres"))
+@pytest.mark.parametrize("law", chosen(laws_of("postgres"), *SINK_LAWS))
 def test_law(law, server, tmp_path):
     check_law(law, SamplesRig(server.create_database()), tmp_path)
 
@@ -100,7 +100,7 @@ def test_law_for_wide_rows_behind_pgbouncer(law, server, tmp_path):
         check_law(law, WideRig(database, port), tmp_path)
 
 
-@pytest.mark.parametrize("is_pooled", [False, True])
+@pytest.mark.parametrize("is_pooled", sample([False, True], every=2, first=1))
 def test_each_value_arrives_once_across_crashes_of_both_sides(tmp_path, is_pooled):
     # With these settings, the server would confirm commits that a crash loses.
     with postgres(f"{TEST_SETTINGS}synchronous_commit = off\nwal_writer_delay = 10s") as server:
@@ -172,7 +172,7 @@ def test_values_wait_for_a_mistyped_table_and_arrive_after_a_reload(server, tmp_
         trial.check_received()
 
 
-@pytest.mark.parametrize("is_restarted", [False, True], ids=["reload", "restart"])
+@pytest.mark.parametrize("is_restarted", sample([False, True], every=2), ids=["reload", "restart"])
 def test_removing_a_tag_without_a_column_unblocks_the_uplink(server, tmp_path, is_restarted):
     rig = WideRig(server.create_database())
     rig.rule = lambda: {"match": "*/*", "table": "runs"}
@@ -196,7 +196,7 @@ def test_removing_a_tag_without_a_column_unblocks_the_uplink(server, tmp_path, i
         trial.check_received(in_order=False)
 
 
-@pytest.mark.parametrize("make_rig", [SamplesRig, WideRig])
+@pytest.mark.parametrize("make_rig", sample([SamplesRig, WideRig], every=2, first=1))
 def test_the_backlog_of_a_changed_match_arrives_after_a_restart(make_rig, server, tmp_path):
     rig = make_rig(server.create_database())
     rig.refuse_everything()

@@ -105,7 +105,7 @@ def test_random_frames_have_no_lasting_effect(tmp_path: Path) -> None:
     assert good_values(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
 
 
-@seeds(2, of=5)
+@seeds(1, of=5)
 def test_lost_frames_never_produce_wrong_values(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
     drive = simulated_drive(5)

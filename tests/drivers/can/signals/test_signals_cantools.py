@@ -108,7 +108,7 @@ def writable_values(message, values):
     return allowed
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda path: path.name)
+@pytest.mark.parametrize("file", sample(FILES, every=3), ids=lambda path: path.name)
 def test_message_definitions_match_cantools(file):
     peers = cantools_messages(file)
     for message in load_databases([file]).messages:

@@ -23,6 +23,7 @@ def test_orders_become_a_worklist(run_scenario) -> None:
     run_scenario(worklist.orders_become_a_worklist)
 
 
+@pytest.mark.long
 def test_query_across_midnight_after_a_merge(run_scenario) -> None:
     run_scenario(worklist.night_shift)
 

@@ -13,6 +13,7 @@ import pytest
 
 from drivers.dicom.worklist.attributes import START_TIME, STATE
 from tests.drivers.dicom.worklist.department import APPLIED, NO_EFFECT, pid, procedure, pv1
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -180,7 +181,7 @@ class Hospitals:
         )
 
 
-@pytest.mark.parametrize("seed", range(20))
+@seeds(6, of=20)
 def test_worklist_shows_each_due_procedure_under_its_patient(site, seed):
     hospitals = Hospitals(site, seed)
     for _ in range(60):

@@ -49,6 +49,7 @@ def linked(history: History) -> dict[str, list[str]]:
     }
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     "numbering",
     [

@@ -58,6 +58,7 @@ TEXTS = [
 ]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(("type_", "is_stamped"), [("TX", False), ("TX", True), ("ST", False)])
 @pytest.mark.parametrize(("versions", "expected"), TEXTS)
 def test_a_text_is_replaced_only_by_a_correction_or_a_text_that_contains_it(

@@ -35,6 +35,7 @@ def procedure(code, day, action=""):
     return segment("PR1", {3: code, 5: f"202001{day}", 20: action})
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("step", [1, -1])
 @pytest.mark.parametrize(
     ("event", "first", "second", "word"),

@@ -140,6 +140,7 @@ def test_a_reused_code_does_not_overwrite_another_allergy(first: str, second: st
     assert len(History(*messages, *messages).resources_of_type("AllergyIntolerance")) == count
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("name", ["hl7-to-fhir", "lists-to-fhir"])
 @pytest.mark.parametrize(
     ("statements", "active"),
@@ -528,6 +529,7 @@ def resources_of(history: History) -> list[str]:
     return sorted([*services, *(actor["display"] for actor in staff if "display" in actor)])
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", list(permutations(range(4)))[::2], ids=str)
 @pytest.mark.parametrize(
     ("second", "expected"),

@@ -40,6 +40,7 @@ def beds(visit) -> list[str]:
     return [f"{item['location']['display']} {item['status']}" for item in visit["location"]]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
 @pytest.mark.parametrize("named", [[], [pv1("V1")]], ids=["merge", "merge with PV1"])
 def test_the_visit_has_the_details_and_data_of_both_copies(order: tuple[int, ...], named: list[str]) -> None:

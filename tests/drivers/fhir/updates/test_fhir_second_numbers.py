@@ -107,12 +107,14 @@ class TestMatchThroughSecondNumber:
         ]
         assert len(set(families(history, "AllergyIntolerance"))) == 2
 
+    @pytest.mark.diagonal
     @pytest.mark.parametrize("other", [{5: "FIRST^EVA"}, {5: "OTHER^ANNA"}, {7: "19580313"}])
     def test_one_other_detail_is_another_patient(self, send, numbers, other):
         pid = {**ANNA, **numbers, **other}
         history = History(adt(ANNA), send(pid), adt(ANNA), send(pid))
         assert len(families(history)) == 2
 
+    @pytest.mark.diagonal
     @pytest.mark.parametrize("missing", [{5: "FIRST"}, {5: "^ANNA"}, {7: ""}, {7: "1958"}])
     def test_a_missing_detail_is_in_doubt(self, send, numbers, missing):
         assert "second number" in History(adt(ANNA)).rejection(send({**ANNA, **numbers, **missing}))

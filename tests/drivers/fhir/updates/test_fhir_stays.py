@@ -76,6 +76,7 @@ def test_the_bed_of_an_order_is_not_part_of_the_stay() -> None:
     assert beds(history) == ["W2 active 02-"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", list(permutations(range(4)))[::3])
 @pytest.mark.parametrize("has_prior", [False, True])
 def test_a_stay_has_all_its_beds_in_any_order_of_arrival(order: tuple[int, ...], has_prior: bool) -> None:
@@ -195,6 +196,7 @@ def test_a_return_to_a_bed_is_a_stay_of_its_own() -> None:
     assert beds(history) == ["W0 active 20-", "W0 completed 00-10", "W1 completed 10-20"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(("start", "end"), [("A01", "A11"), ("A01", "A23"), ("A05", "A38"), ("A14", "A27")])
 @pytest.mark.parametrize("repeated", [[], [dg1("D")]])
 def test_cancelling_a_visit_withdraws_only_its_diagnoses(start: str, end: str, repeated: list[str]) -> None:

@@ -273,6 +273,7 @@ def test_a_death_is_withdrawn_only_under_the_surviving_number() -> None:
     assert details(history) == details(History(*identified()))
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("event", ["A01", "A04", "A05"])
 @pytest.mark.parametrize("fields", [UNKNOWN, ANN, {}])
 def test_a_new_visit_under_the_retired_number_belongs_to_the_survivor(event: str, fields: Any) -> None:

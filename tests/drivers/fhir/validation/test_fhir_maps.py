@@ -93,6 +93,7 @@ def test_every_bundle_is_valid() -> None:
     assert {name: errors for name, data in shared_bundles().items() if (errors := errors_in(data))} == {}
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     "path",
     [
@@ -153,6 +154,7 @@ def test_a_list_with_a_known_period_is_a_series(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("value", [72, True, "open", [1, 2], None])
 @pytest.mark.parametrize("quality", [{}, {"q": ""}, {"q": "fine"}, {"q": "uncertain"}])
 def test_only_good_quality_becomes_a_value(value: Any, quality: dict[str, str]) -> None:
@@ -209,6 +211,7 @@ def test_same_id_from_two_hospitals_is_two_patients() -> None:
     assert conditions(with_system) == ["identifier=https://north.example/mrn|123"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("number", ["7^^^A", "7^^^A&1.2.3&ISO", "7^^^&1.2.3&ISO", "7"])
 @pytest.mark.parametrize("facility", ["NORTH", "NORTH^1.2.9^ISO", ""])
 def test_device_value_refers_to_admitted_patient(number: str, facility: str) -> None:

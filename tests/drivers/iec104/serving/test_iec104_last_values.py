@@ -101,6 +101,7 @@ def test_queued_event_has_the_value_before_it_after_a_restart(tmp_path: Path) ->
     run(main())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("is_lost_first", [True, False])
 @pytest.mark.parametrize(
     ("old", "new", "expected"),

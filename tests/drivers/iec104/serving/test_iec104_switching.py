@@ -141,6 +141,7 @@ def audited_failures(bay):
     return [(line["value"], line["outcome"]) for line in lines if line.get("step") == "termination"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("delay_s", [0, 2.6])
 @pytest.mark.parametrize("before", ["a start", "an edit", "a missing termination"])
 def test_the_first_negative_termination_is_passed_on_and_audited(tmp_path, before, delay_s):
@@ -191,6 +192,7 @@ def test_a_missing_termination_does_not_delay_the_next_command(tmp_path):
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("end", ["position", "timeout", "negative termination"])
 @pytest.mark.parametrize(("first", "second"), [(OFF, ON), (ON, OFF), (OFF, OFF)])
 def test_a_moving_switch_blocks_itself_for_every_centre(tmp_path, end, first, second):

@@ -8,6 +8,7 @@ import pytest
 from drivers.iec61850.scl.importer import read_scl
 from gateway.cli.importing import render_files, validate_files
 from tests.support.outside_data import SHARED
+from tests.support.seeds import sample
 
 CORPUS = SHARED / "corpora/scl"
 FILES = sorted(path.stem for path in CORPUS.glob("*.xz"))
@@ -15,7 +16,7 @@ FILES = sorted(path.stem for path in CORPUS.glob("*.xz"))
 pytestmark = [pytest.mark.slow, pytest.mark.outside_data(CORPUS)]
 
 
-@pytest.mark.parametrize("name", FILES)
+@pytest.mark.parametrize("name", sample(FILES, every=3))
 def test_export_imports_with_the_stated_counts(name):
     data = lzma.decompress((CORPUS / f"{name}.xz").read_bytes())
     row = re.search(rf"^\| `{re.escape(name)}` \|(.*)", (CORPUS / "README.md").read_text(), re.MULTILINE)

@@ -116,6 +116,7 @@ def sensor(structure: str, swap: str = "none") -> Draft:
     return homeassistant.read(json.dumps({"modbus": [{"host": "h", "sensors": [entity]}]}).encode(), "x.yaml")
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("swap", ["none", "byte", "word", "word_byte"])
 @pytest.mark.parametrize("structure", [">5h", "<2f", ">H2xlBb", "<xBQ", "!d"])
 def test_the_tags_of_a_structure_have_the_values_that_struct_unpacks(structure: str, swap: str) -> None:

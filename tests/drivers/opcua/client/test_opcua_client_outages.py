@@ -118,7 +118,8 @@ def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
 
 
 @pytest.mark.timeout(180)
-def test_values_resume_within_ten_seconds_after_any_outage(tmp_path):
+@pytest.mark.parametrize("durations_s", [(5, 11, 20), pytest.param(range(5, 35, 3), marks=pytest.mark.long)])
+def test_values_resume_within_ten_seconds_after_any_outage(tmp_path, durations_s):
     """Use the default timeouts. The network returns at different stages of a connection attempt."""
     require("asyncua")
 
@@ -135,7 +136,7 @@ def test_values_resume_within_ten_seconds_after_any_outage(tmp_path):
     async def scenario() -> list[float]:
         async with node_server(tmp_path) as port, asyncio.TaskGroup() as tasks:
             outages = []
-            for lasts_s in range(5, 35, 3):
+            for lasts_s in durations_s:
                 folder = tmp_path / str(lasts_s)
                 folder.mkdir()
                 outages.append(tasks.create_task(recovery_time(port, folder, lasts_s)))

@@ -62,6 +62,7 @@ async def read_with_asyncua(url: str, files: dict[str, str], policy: str, mode: 
         return await client.get_node_from_string(NODE).read_value()
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     "login",
     [

@@ -66,7 +66,7 @@ class LossyClient(Client):
             self.send_publish(acknowledges=read)
 
 
-@seeds(20, of=400)
+@seeds(8, of=400)
 def test_every_value_arrives_once_and_in_order(seed):
     chance = random.Random(seed)
     plant = SubscribedPoints(*[ValueType.FLOAT] * POINTS, period_ms=100)

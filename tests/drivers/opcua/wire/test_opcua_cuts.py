@@ -68,6 +68,7 @@ def test_disconnected_clients_are_cleaned_up(plant):
     assert not len(plant.server.sessions)
 
 
+@pytest.mark.long
 @pytest.mark.integration
 @pytest.mark.timeout(600)
 @pytest.mark.own_process

@@ -175,6 +175,7 @@ def test_nodes7_reads_and_writes_the_simulator():
     assert cpu.memory[FLAGS, 0] == b"\1\x09\3\4"
 
 
+@pytest.mark.diagonal
 @pytest.mark.interop
 @pytest.mark.parametrize("pdu_bytes", PDU_SIZES)
 @pytest.mark.parametrize("name", layouts())

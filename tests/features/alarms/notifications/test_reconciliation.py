@@ -17,6 +17,7 @@ from gateway.features.alarms.notifications.outbox import ENTRIES_MAX
 from gateway.features.alarms.payloads import alarm_view
 from tests.features.alarms.notifications.recipient_rig import ANNA, BEN, RecipientRig, S, alarm
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 
 URGENT = AlarmPriority.URGENT
 
@@ -239,7 +240,7 @@ def test_state_of_an_older_release_is_migrated_completely() -> None:
     assert plant.run(100) == ["over:tank"]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@seeds(6, of=20)
 def test_each_address_ends_up_with_the_current_state_after_any_history(seed: int) -> None:
     chance, sources = random.Random(seed), ("tank", "pump", "gas")
     specs = alarm("tank"), alarm("pump", latch=True), alarm("gas", priority=URGENT)

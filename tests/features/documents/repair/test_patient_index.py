@@ -18,6 +18,7 @@ from gateway.features.documents.repair.patient_index import FILE_NAME, PatientIn
 from tests.features.documents.repair.messages import hl7
 from tests.simulation.gateway.machine import Machine
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.slow
@@ -115,7 +116,7 @@ def test_a_move_takes_along_only_its_visit(archive):
     assert (archive.find("bob"), archive.find("ann")) == ({1, 3, 4}, {1, 2, 3})
 
 
-@pytest.mark.parametrize("seed", range(10))
+@seeds(3, of=10)
 def test_search_agrees_with_a_model_of_colliding_numbers_merges_and_retention(archive, seed):
     chance = random.Random(seed)
     numbers = [f"{value}^^^{authority}" for value in range(1, 5) for authority in ("HOSP", "ER", "LAB")]

@@ -16,6 +16,7 @@ from tests.features.documents.resending.lab import MERGE, Lab, hl7, result
 from tests.features.documents.resending.version_cases import CURRENT, OUTDATED
 from tests.features.documents.service_rig import run
 from tests.support.declared_limits import reaches
+from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 
 pytestmark = pytest.mark.slow
@@ -53,7 +54,7 @@ def play(tmp_path):
     return lambda work: run(tmp_path, lambda service: work(IndexedLab(service)))
 
 
-@pytest.mark.parametrize("case", [*OUTDATED, *CURRENT])
+@pytest.mark.parametrize("case", sample([*OUTDATED, *CURRENT], every=4))
 def test_the_verdict_does_not_depend_on_retention(play, case):
     first, *later = (OUTDATED | CURRENT)[case]
 

@@ -111,7 +111,7 @@ class Model:
             assert (queue.waiting, queue.waiting_bytes, queue.lost) == (len(texts), sum(map(len, texts)), 0)
 
 
-@seeds(2, of=4)
+@seeds(1, of=4)
 def test_every_accepted_document_is_delivered_in_order_or_accounted_for(seed: int, salts) -> None:
     salts(seed)
     model = Model(seed)

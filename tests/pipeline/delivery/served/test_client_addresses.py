@@ -70,6 +70,7 @@ def test_the_events_that_a_new_address_confirms_wait_for_the_previous_one(tmp_pa
     run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_first_address_has_no_privilege(tmp_path, kind, restarts):
     async def story():
@@ -162,6 +163,7 @@ def test_a_new_address_takes_over_only_while_it_is_connected_after_a_day(tmp_pat
         run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("is_full", [False, True])
 def test_a_client_that_stays_for_a_day_takes_nothing_from_a_longer_known_centre(tmp_path, kind, is_full):
     async def story():
@@ -185,6 +187,7 @@ def test_a_client_that_stays_for_a_day_takes_nothing_from_a_longer_known_centre(
         run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_new_queue_keeps_its_events_for_a_centre_that_has_never_connected(tmp_path, kind, restarts):
     async def story():
@@ -219,6 +222,7 @@ def test_a_new_queue_does_not_fill_its_buffer_for_an_unknown_address(tmp_path, k
     run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("events_wait", [False, True])
 def test_the_address_with_the_shortest_time_is_displaced_and_its_loss_listed(tmp_path, kind, events_wait):
     async def story():

@@ -49,6 +49,7 @@ def test_a_reload_is_rejected_until_the_addresses_are_pinned(tmp_path, driver):
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @DRIVERS
 @pytest.mark.parametrize(("remedy", "at"), [("accept", 2), ("pin", 3)])
 def test_after_a_start_only_the_moved_addresses_are_out_of_service(tmp_path, driver, remedy, at):

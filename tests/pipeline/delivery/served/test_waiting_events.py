@@ -21,6 +21,7 @@ def explicit(driver, names, **keys):
     return {f"{name}/sp": point(driver, at, **keys) for at, name in enumerate(names, 1)}
 
 
+@pytest.mark.diagonal
 @DRIVERS
 @HOW
 def test_events_keep_their_address_through_renames_and_swaps(tmp_path, driver, how):
@@ -35,6 +36,7 @@ def test_events_keep_their_address_through_renames_and_swaps(tmp_path, driver, h
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @HOW
 @pytest.mark.parametrize("classes", [(1, 3), (3, 1)])
 def test_events_survive_a_change_of_class(tmp_path, how, classes):
@@ -50,6 +52,7 @@ def test_events_survive_a_change_of_class(tmp_path, how, classes):
     play(tmp_path, story)
 
 
+@pytest.mark.diagonal
 @DRIVERS
 @HOW
 @pytest.mark.parametrize("reason", ["another field point", "in W instead of kW", "another type, scale"])

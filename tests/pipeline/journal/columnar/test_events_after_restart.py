@@ -12,6 +12,7 @@ from gateway.core.batch import BatchCause, BatchKind
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.pipeline.journal.columnar import file_writer
 from tests.pipeline.journal.columnar.compacting import HOUR_NS, LIMITS, START_NS, CompactingJournal, layout
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +51,7 @@ def hourly(site, first=0, stop=7, **more):
     return site.rows(from_ns=from_ns, to_ns=to_ns, every_ns=HOUR_NS, **more)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("is_sealed", [False, True])
 @pytest.mark.parametrize("hours", [[0], [1], [2], [n / 8 for n in range(30)]])
 @pytest.mark.parametrize("cause", [BatchCause.EVENT, BatchCause.HISTORY])
@@ -85,7 +87,7 @@ def test_an_older_event_does_not_add_to_a_counter_in_the_earlier_run():
     assert [row.consumption.amount for row in rows[1:4]] == [0, 0, 0]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@seeds(4, of=12)
 def test_no_range_changes_a_span_before_or_after_compaction(seed):
     chance, site, hours = random.Random(seed), CompactingJournal(), 14
     for hour in range(hours):

@@ -102,6 +102,7 @@ def test_no_value_is_lost_or_duplicated(cut, lag_ms, tick_ms, ahead_ms):
     cut(Random(lag_ms + tick_ms), ("a",), ", sampling: 0s", lag_ms=lag_ms, tick_ms=tick_ms, ahead_ms=ahead_ms)
 
 
+@pytest.mark.long
 @pytest.mark.integration
 @ORDERS
 @seeds(1, of=20)

@@ -85,7 +85,7 @@ def test_each_value_arrives_once_despite_repeated_kills(tmp_path, monkeypatch, s
 
 
 @pytest.mark.integration
-@seeds(2, of=20)
+@seeds(1, of=20)
 def test_each_value_arrives_once_with_imperfect_server(tmp_path, monkeypatch, seed):
     """The server's history is slow and lags, its timestamps are coarse, and its clock is wrong."""
     dice = Random(seed)
