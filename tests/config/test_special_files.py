@@ -14,6 +14,7 @@ from gateway.config.parsing import bounded_read
 HEAD = "version: 1\ngateway: {name: gw1}\n"
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("kind", ["pipe", "directory", "device"])
 @pytest.mark.parametrize(
     "section",

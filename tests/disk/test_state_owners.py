@@ -144,8 +144,16 @@ async def reports_of(rig, caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", [*ERRNOS, "damaged", "newer"])
-@pytest.mark.parametrize("owner", OWNERS, ids=lambda owner: owner.path)
+@pytest.mark.parametrize(
+    ("owner", "fault"),
+    [  # in CI, the owners take turns with the two failures of a write
+        pytest.param(
+            owner, fault, id=f"{owner.path}-{fault}", marks=[pytest.mark.long] * (fault == [*ERRNOS][n % 2])
+        )
+        for n, owner in enumerate(OWNERS)
+        for fault in (*ERRNOS, "damaged", "newer")
+    ],
+)
 def test_an_owner_survives_its_disk(tmp_path, caplog, owner, fault):
     state = tmp_path / "state"
     path = state / owner.path

@@ -53,6 +53,7 @@ def inversions(site, device):
     return [tag.expr, shown.expr].count(NOT), [tag.write.expr or tag.expr, commanded.expr].count(NOT)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(("rows", "title"), [(SINGLE, "expr"), (BINARY, "expr"), (SINGLE, "centre expr")])
 @pytest.mark.parametrize(("signal", "command"), list(itertools.product(["", NOT], repeat=2)))
 def test_each_row_inverts_only_itself(site, rows, title, signal, command):

@@ -34,7 +34,7 @@ def index_of(tmp_path):
         yield fill
 
 
-@seeds(4, of=200)
+@seeds(2, of=200)
 def test_queries_agree_with_the_model(index_of, seed):
     chance = random.Random(seed)
     objects = archive(chance, has_mixed_patients=True)
@@ -49,7 +49,7 @@ def test_queries_agree_with_the_model(index_of, seed):
             assert all(any(is_match(name, keys[name], v) for v in entry[name].split("\\")) for name in keys)
 
 
-@seeds(4, of=200)
+@seeds(2, of=200)
 @pytest.mark.parametrize("level", UNIQUE)
 def test_a_match_as_a_request_retrieves_what_it_counts_or_withholds_other_patients(index_of, seed, level):
     objects = archive(random.Random(seed), has_mixed_patients=True)

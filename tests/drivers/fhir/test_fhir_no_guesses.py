@@ -54,6 +54,7 @@ class TestAnAddedOrOmittedSubId:
         history.accept(version(1, "P", MONDAY, field=field, sub_id=old))
         assert (history.valid(), history.reports()) == (["A 2 final"], [["2"]])
 
+    @pytest.mark.diagonal
     @pytest.mark.parametrize("field", ["OBX-14", "OBR-7"])
     @pytest.mark.parametrize("type_", ["ST", "NM"])
     def test_the_only_preliminary_version_is_replaced(self, old, new, type_, field):
@@ -102,6 +103,7 @@ def text_lines(values, status, sub_ids="123"):
     return [obx(value, status, more={4: sub_id}) for value, sub_id in zip(values, sub_ids, strict=False)]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("values", ["xy", "ay"])
 @pytest.mark.parametrize(
     ("numbers", "obr"), [("12", {24: "MB"}), ("12", {}), ("12", {24: "OTH"}), ("13", {25: "^WHOLE"})]

@@ -248,6 +248,7 @@ def test_the_mode_of_a_source_overrides_the_header(mode: str, asked: str, answer
     assert sent_to_source(data, ack_mode=mode) == (answers, [data])
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     "kind", [b"QBP^Q22", b"QRY^A19", b"VXQ^V01", b"OSQ^Q06", b"RQA^I08", b"QSB^Q16", b"QVR^Q17"]
 )

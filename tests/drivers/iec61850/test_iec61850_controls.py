@@ -23,6 +23,7 @@ def command(folder, relay, value, **keys):
     return asyncio.run(scenario())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("value", [1, 2])
 @pytest.mark.parametrize("model", [1, 2, 3, 4])
 def test_each_model_operates_once(model, value, tmp_path):

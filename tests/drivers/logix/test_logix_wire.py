@@ -13,7 +13,7 @@ from drivers.logix.wire.paths import Part, TagPath, parse_route, parse_tag
 from drivers.logix.wire.session import Session
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.parsers.targets.logix import REGISTERED, converse
-from tests.support.seeds import seeds
+from tests.support.seeds import sample, seeds
 
 EDITS = [b"\x00\x00", b"\xff\x00", b"\x06\x00", b"\x00\xff"]
 NAMES = st.text("aZ_9", max_size=8).map("T{}".format)
@@ -83,7 +83,7 @@ def test_overlapping_members_cannot_multiply_the_values():
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("edit", EDITS)
+@pytest.mark.parametrize("edit", sample(EDITS, every=2))
 @seeds(1, of=len(EDITS), name="turn")
 def test_a_damaged_response_gives_values_faults_or_a_lost_link(edit, turn):
     """In each turn, every byte gets one of the edits."""

@@ -57,6 +57,7 @@ def test_all_telegrams_of_one_meter_are_read(address, baud):
     assert [meter.readouts for meter in meters] == [0, 1]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("fault", ["lost", "damaged", "cut", "other meter"])
 @pytest.mark.parametrize("position", range(4))
 def test_any_one_failed_exchange_is_repeated(fault, position):

@@ -140,7 +140,8 @@ class HandMeter:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(7), 11, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(12, 60))]
+    "seed",
+    [0, 1, 11, *(pytest.param(seed, marks=pytest.mark.long) for seed in (*range(2, 7), *range(12, 60)))],
 )
 def test_readings_by_hand_bill_each_tenant_only_for_the_tenancy(routes, seed):
     meter = HandMeter(seed)

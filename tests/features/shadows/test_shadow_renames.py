@@ -33,6 +33,7 @@ def renamed(parent, *pairs):
     )
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(("is_restart", "rule"), [(False, "newest"), (True, "sum")])
 @pytest.mark.parametrize(
     ("change", "owner"),

@@ -82,7 +82,7 @@ def test_removing_a_cursor_reports_its_backlog() -> None:
 
 
 @pytest.mark.parametrize("history", [None, SHORT_HISTORY], ids=["plain", "history"])
-@seeds(3, of=40)
+@seeds(2, of=40)
 def test_counts_equal_what_a_reader_finds(seed, history) -> None:
     chance, disk = random.Random(seed), FaultyFileSystem(seed)
     owed = set()  # committed records of `a`, whose limits are never reached

@@ -25,7 +25,7 @@ from tests.pipeline.journal.support import (
     read_all,
     rewritten,
 )
-from tests.support.seeds import sample, seeds
+from tests.support.seeds import seeds
 
 Seen = set[tuple[int, int]]
 
@@ -190,16 +190,22 @@ THIN_PACKED = msgspec.structs.replace(THIN, compression=Compression.ZSTD)
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("settings", sample([THIN, THIN_PACKED], every=2, first=1))
+@pytest.mark.parametrize(
+    ("settings", "step"),
+    [(THIN_PACKED, 5), *(pytest.param(each, 1, marks=pytest.mark.long) for each in (THIN, THIN_PACKED))],
+)
 def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
-    settings: JournalSettings, salts: Callable[[int], None]
+    settings: JournalSettings, step: int, salts: Callable[[int], None]
 ) -> None:
+    """With a `step`, only a sample of the writes and syncs is tried."""
     disk = FaultyFileSystem(5)
     salts(5)
     ThinningScenario(disk, settings).run(140)
     first = max(1, rewritten(disk)[0] - 30)
     crash_counts: Counter[str] = Counter()
     for crash_at in range(first, min(len(disk.operations), first + 160)):
+        if crash_at % step and disk.operations[crash_at - 1] in {"write", "sync"}:
+            continue
         story = ThinningScenario(FaultyFileSystem(5), settings)
         story.disk.crash_at = crash_at
         salts(5)

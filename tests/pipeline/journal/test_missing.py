@@ -69,6 +69,7 @@ def cut(index: int) -> Callable[[FaultyFileSystem], None]:
     return harm
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("is_closed", [True, False])
 @pytest.mark.parametrize(
     "harm",

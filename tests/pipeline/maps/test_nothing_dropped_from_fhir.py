@@ -32,8 +32,6 @@ SUBJECTS = {  # map → the resource types that it converts to messages
     "observation-to-oru-r01": ("Observation",),
 }
 LARGE_BYTES = 40_000
-# These are also checked once for each field path.
-SAMPLED = ["bundle-to-adt", "bundle-to-orm", "bundle-to-oru", "observation-to-json"]
 needs_corpora = pytest.mark.outside_data(*CORPORA)
 
 
@@ -156,17 +154,15 @@ def dicom_objects() -> Iterator[tuple[str, bytes]]:
 
 
 @needs_corpora
-@pytest.mark.integration
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.long] * (name in SAMPLED)) for name in SUBJECTS]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("name", SUBJECTS)
 def test_no_value_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=True)["documents"] >= 10
 
 
 @pytest.mark.integration
 @needs_corpora
-@pytest.mark.parametrize("name", SAMPLED)
+@pytest.mark.parametrize("name", SUBJECTS)
 def test_no_field_path_of_the_fhir_corpora_is_dropped(name: str) -> None:
     assert check(name, fhir_documents(name), is_complete=False)["carried"] >= 15
 

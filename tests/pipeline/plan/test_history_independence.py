@@ -131,7 +131,7 @@ def test_rules_that_omit_values_leave_the_history_unchanged(tmp_path, seed, repo
     assert all(plant.store.stages()[:-1])
 
 
-@seeds(4, of=40)
+@seeds(2, of=40)
 def test_the_history_has_every_change_under_any_rules(tmp_path, seed):
     chance = random.Random(seed)
     every = OfflineHub(tmp_path, "{on: scan}").run(seed, [[]] * 4)

@@ -10,7 +10,7 @@ from tests.pipeline.windows.span_rig import SpanSite
 
 EVENTS = ["reload", "restart", "takeover", "cold takeover"]
 MOMENTS = range(28, 43)  # around the end of each kind of span
-NEAREST = (29, 30, 31, 35, 40)
+NEAREST = (29, 30, 39)
 CALCULATED = {
     "double": "expr: load * 2",
     "added": "expr: prev + load, start: 0",

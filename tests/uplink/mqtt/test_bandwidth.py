@@ -55,7 +55,7 @@ async def offer(rig):
             Broker,
             1,
             (GPRS, EDGE, UMTS, LTE, GPRS, UMTS, EDGE),
-            marks=pytest.mark.integration,
+            marks=pytest.mark.long,
             id="2G to LTE and back",
         ),
         pytest.param(Broker, 1, (GPRS, EDGE, GPRS), id="2G to EDGE and back"),

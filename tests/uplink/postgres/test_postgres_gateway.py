@@ -258,6 +258,7 @@ def test_a_restart_adds_no_row_for_an_alarm_that_stays_active(server, tmp_path):
         assert alarms() == first
 
 
+@pytest.mark.long
 def test_alarms_reach_their_table(server, tmp_path):
     database = server.create_database()
     with trial_of(SamplesRig(database), tmp_path) as trial:

@@ -145,6 +145,7 @@ def test_tags_are_added_again_after_they_were_deleted(database, make_driver):
     assert readings(database, "value") == [(4,), (3,)]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("kind", [BatchKind.SCAN, BatchKind.SNAPSHOT])
 @pytest.mark.parametrize("tag", ["speed", "Count"])
 def test_one_deleted_tag_is_added_again(database, make_driver, tag, kind):
@@ -189,6 +190,7 @@ def test_latest_follows_the_gateway_and_not_the_timestamps(database, make_driver
     assert " on samples" not in str(database.query("EXPLAIN TABLE gateway.latest"))
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("kind", ["float", "int"], ids=["same type", "new type"])
 @pytest.mark.parametrize("epoch", [7, 3], ids=["reused epoch", "lower epoch"])
 def test_latest_follows_the_current_run_after_the_state_is_replaced(database, make_driver, epoch, kind):

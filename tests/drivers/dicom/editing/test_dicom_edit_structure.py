@@ -179,18 +179,20 @@ def test_a_store_that_fails_at_the_end_fails_the_output():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tag", [0x7FE00010, 0x54000100])  # pixel data, and a sequence of waveforms
 @pytest.mark.own_process
-def test_a_gigabyte_is_streamed(tag):
+def test_a_gigabyte_is_streamed():
     block, size = bytes(1 << 20), 1 << 30
-    head = file_of(element(ID, "LO", b"AB"), element(tag, "SQ" if tag >> 16 == 0x5400 else "OB", b"", size))
-    change = compiled(SET_ID)
-    tracemalloc.start()
-    result = change.apply(Content(len(head) + size, lambda: iter([head, *[block] * 1024])))
-    assert sum(map(len, result.chunks())) == result.size_bytes == len(head) + size + 2
-    peak = tracemalloc.get_traced_memory()[1]
-    tracemalloc.stop()
-    assert peak < 4 << 20
+    for tag in (0x7FE00010, 0x54000100):  # pixel data, and a sequence of waveforms
+        head = file_of(
+            element(ID, "LO", b"AB"), element(tag, "SQ" if tag >> 16 == 0x5400 else "OB", b"", size)
+        )
+        change = compiled(SET_ID)
+        tracemalloc.start()
+        result = change.apply(Content(len(head) + size, lambda head=head: iter([head, *[block] * 1024])))
+        assert sum(map(len, result.chunks())) == result.size_bytes == len(head) + size + 2
+        peak = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+        assert peak < 4 << 20
 
 
 @reaches("drivers.dicom.wire.parser.DEPTH_MAX")

@@ -203,12 +203,12 @@ def test_unconfirmed_unsolicited_response_is_retried_with_pauses(tmp_path: Path)
 def test_events_in_memory_survive_expiry_on_disk(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
-        await centre.rest(3600)
+        await centre.rest(1200)
         assert centre.connect()
         assert not (await centre.request(requests.events())).indications & Indications.EVENTS_LOST
         assert is_consecutive(without_duplicates(centre.events_of(22, 0)))
 
-    run_with_server(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
+    run_with_server(tmp_path, work, outstation="buffer: {keep: 3m}", scan="10s")
 
 
 @pytest.mark.integration
@@ -218,7 +218,7 @@ def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pyt
 
     async def work(site: OutstationSite, centre: ControlCentre) -> None:
         centre.cut()
-        await centre.rest(3600)
+        await centre.rest(1200)
         assert centre.connect()
         response = await centre.request(requests.disable_unsolicited())
         assert response.indications & Indications.EVENTS_LOST
@@ -229,7 +229,7 @@ def test_events_expired_on_disk_set_events_lost(tmp_path: Path, monkeypatch: pyt
         assert counts == sorted(set(counts))
         assert counts[-1] > site.plant.counts[1] - 3
 
-    run_with_server(tmp_path, work, outstation="buffer: {keep: 10m}", scan="10s")
+    run_with_server(tmp_path, work, outstation="buffer: {keep: 3m}", scan="10s")
 
 
 # --- misbehaving masters ---

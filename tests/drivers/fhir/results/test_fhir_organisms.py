@@ -149,6 +149,7 @@ def test_a_panel_without_a_sub_id_follows_its_identified_organism() -> None:
     assert linked(History(*messages(rods, final))) == {"Escherichia": ["S"]}
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", ["cpe", "cep", "ecp", "epc"])
 @pytest.mark.parametrize(
     ("ending", "valid"),

@@ -100,6 +100,7 @@ def test_the_final_report_of_a_changed_order_replaces_the_draft():
     assert records.valid() == ["A Bleed final"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("step", [1, -1])
 @pytest.mark.parametrize(
     ("type_", "lines", "status"),

@@ -58,6 +58,7 @@ def test_the_visit_has_the_details_and_data_of_both_copies(order: tuple[int, ...
     assert [item["encounter"]["reference"] for item in data] == [f"Encounter/{visit['id']}"] * 2
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", [(0, 1, 2), (0, 2, 1)], ids=str)
 @pytest.mark.parametrize(
     ("event", "patient", "number"), [("A40", A, "V1"), ("A47", A, "V1"), ("A45", A, "V1"), ("A50", B, "V2")]

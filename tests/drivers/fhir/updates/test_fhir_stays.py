@@ -263,6 +263,7 @@ def test_the_diagnosis_of_an_order_or_booking_is_only_its_reason(
     ]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     ("start", "status"),
     [

@@ -133,10 +133,7 @@ MANY: Mapping[str, Callable[[int], bytes]] = {
 }
 
 
-@pytest.mark.integration
-@pytest.mark.parametrize("name", MANY)
-@pytest.mark.own_process
-def test_time_and_memory_grow_linearly(name: str) -> None:
+def check_growth(name: str) -> None:
     """16 times the input takes 16 times as long; quadratic work would take 256 times."""
     count = 2_000 if "repeat" in name else 100  # copying a list is fast
     few, many = MANY[name](count), MANY[name](16 * count)
@@ -156,8 +153,15 @@ def test_time_and_memory_grow_linearly(name: str) -> None:
         validate(data)
         peaks.append(tracemalloc.get_traced_memory()[1])
         tracemalloc.stop()
-    assert seconds[1] < 48 * max(seconds[0], 0.001)
-    assert peaks[1] < 24 * peaks[0]
+    assert seconds[1] < 48 * max(seconds[0], 0.001), name
+    assert peaks[1] < 24 * peaks[0], name
+
+
+@pytest.mark.integration
+@pytest.mark.own_process
+def test_time_and_memory_grow_linearly() -> None:
+    for name in MANY:
+        check_growth(name)
 
 
 def with_unknown_names(number: int) -> bytes:

@@ -201,30 +201,26 @@ def test_wrong_input_gets_a_clear_error(data, options, message):
         read_scl(data, "s.scd", **options)
 
 
-@pytest.mark.parametrize(
-    ("content", "message"),
-    [
-        (lambda: "<a>" * document.DEPTH_MAX, "nested elements"),
-        (lambda: f'<a b="{"c" * 5 * document.MARKUP_BYTES_MAX}"/>', "a tag or comment of more than 4 MB"),
-        (lambda: "".join(f"<a{n}/>" for n in range(20 * document.NAMES_MAX)), "different XML names"),
-    ],
-    ids=["deep", "long", "varied"],
-)
 @reaches(
     "drivers.iec61850.scl.document.DEPTH_MAX",
     "drivers.iec61850.scl.document.MARKUP_BYTES_MAX",
     "drivers.iec61850.scl.document.NAMES_MAX",
 )
 @pytest.mark.own_process
-def test_oversized_markup_is_rejected_in_bounded_memory(content, message):
-    data = f"<SCL>{content()}</SCL>".encode()
-    tracemalloc.start()
-    try:
-        with pytest.raises(ConfigError, match=message):
-            read_scl(data, "s.scd")
-        assert tracemalloc.get_traced_memory()[1] < 16_000_000
-    finally:
-        tracemalloc.stop()
+def test_oversized_markup_is_rejected_in_bounded_memory():
+    for content, message in (
+        ("<a>" * document.DEPTH_MAX, "nested elements"),
+        (f'<a b="{"c" * 5 * document.MARKUP_BYTES_MAX}"/>', "a tag or comment of more than 4 MB"),
+        ("".join(f"<a{n}/>" for n in range(20 * document.NAMES_MAX)), "different XML names"),
+    ):
+        data = f"<SCL>{content}</SCL>".encode()
+        tracemalloc.start()
+        try:
+            with pytest.raises(ConfigError, match=message):
+                read_scl(data, "s.scd")
+            assert tracemalloc.get_traced_memory()[1] < 16_000_000, message
+        finally:
+            tracemalloc.stop()
 
 
 @reaches("drivers.iec61850.scl.document.ELEMENTS_MAX")

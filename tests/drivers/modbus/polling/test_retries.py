@@ -43,6 +43,7 @@ def good(rig: Rig) -> set[int]:
     }
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(("returning", "within_s"), [(range(11, 31), 5), ([23], 45)])
 @pytest.mark.parametrize("every", [1, 60])
 def test_meters_are_read_soon_after_a_power_cut(every, returning, within_s):
@@ -102,6 +103,7 @@ def longest_gap_ns(rig: Rig) -> int:
     return max(later - sooner for sooner, later in pairwise(times))
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("silent_from_s", [0, 2])
 @pytest.mark.parametrize("every_ms", [200, 500])
 def test_a_meter_is_read_within_seconds_beside_a_fast_scan(every_ms, silent_from_s):

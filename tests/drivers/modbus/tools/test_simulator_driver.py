@@ -62,12 +62,19 @@ def wrong(rig: Rig) -> list[object]:
     return [row for row in rig.shown.history if row[2] is not None and row[2] != expected[row[1]]]
 
 
+def with_marks(transport: str, rule: str) -> object:
+    """CI tries each rule once, and the transports take turns."""
+    transports = [case[0] for case in CASES if case[1] == rule]
+    turn = sorted(HARMLESS | HARMFUL).index(rule) % len(transports)
+    return pytest.param(transport, rule, marks=() if transport == transports[turn] else pytest.mark.long)
+
+
 def test_there_is_a_case_for_every_kind() -> None:
     assert {Kind(rule.partition(",")[0]) for _transport, rule in CASES} == set(Kind)
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("transport", "rule"), CASES)
+@pytest.mark.parametrize(("transport", "rule"), [with_marks(*case) for case in CASES])
 def test_fault_causes_no_wrong_values_and_driver_recovers(transport: str, rule: str) -> None:
     plc = plc_with_unique_values(transport)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -16,6 +16,7 @@ from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
 from tests.support.peers import require
 from tests.support.timeouts import slowness
+from tests.system.waiting import Background
 
 pytestmark = pytest.mark.interop
 TAGS = """
@@ -30,6 +31,16 @@ dead: {at: "ns=1;s=Dead"},
 clamped: {at: "ns=1;s=Clamped"},
 status: {at: "i=2256", type: structure},
 """
+
+
+@pytest.fixture(scope="module")
+def port(tmp_path_factory):
+    """The port of a server that the tests share, because its start takes seconds."""
+    with closing(Background()) as background:
+        server = AsyncExitStack()
+        starting = server.enter_async_context(node_server(tmp_path_factory.mktemp("node-opcua")))
+        yield background.call(starting, within_s=60)
+        background.call(server.aclose())
 
 
 def good_values(client, tag):
@@ -100,13 +111,12 @@ def test_no_value_is_lost_or_duplicated_across_outages(tmp_path):
     asyncio.run(scenario())
 
 
-def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
+def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path, port):
     """The endpoints contain the server's own host name, which the client may be unable to resolve."""
     require("asyncua")
 
     async def scenario() -> None:
         async with (
-            node_server(tmp_path) as port,
             proxy_to(port) as cable,
             reading(tmp_path, cable.url, TAGS, "security: sign_encrypt") as client,
         ):
@@ -119,11 +129,11 @@ def test_configured_address_is_used_instead_of_endpoint_urls(tmp_path):
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("durations_s", [(5, 11, 20), pytest.param(range(5, 35, 3), marks=pytest.mark.long)])
-def test_values_resume_within_ten_seconds_after_any_outage(tmp_path, durations_s):
+def test_values_resume_within_ten_seconds_after_any_outage(tmp_path, port, durations_s):
     """Use the default timeouts. The network returns at different stages of a connection attempt."""
     require("asyncua")
 
-    async def recovery_time(port: int, folder: Path, lasts_s: float) -> float:
+    async def recovery_time(folder: Path, lasts_s: float) -> float:
         async with proxy_to(port) as cable, reading(folder, cable.url, TAGS, waits="") as client:
             await client.until(lambda: client.value("name") == ("pump", "good"))
             cable.swallows = True
@@ -134,23 +144,23 @@ def test_values_resume_within_ten_seconds_after_any_outage(tmp_path, durations_s
             return time.monotonic() - back_s
 
     async def scenario() -> list[float]:
-        async with node_server(tmp_path) as port, asyncio.TaskGroup() as tasks:
+        async with asyncio.TaskGroup() as tasks:
             outages = []
             for lasts_s in durations_s:
                 folder = tmp_path / str(lasts_s)
                 folder.mkdir()
-                outages.append(tasks.create_task(recovery_time(port, folder, lasts_s)))
+                outages.append(tasks.create_task(recovery_time(folder, lasts_s)))
         return [task.result() for task in outages]
 
     assert max(asyncio.run(scenario())) < 10 * slowness()
 
 
-def test_a_read_between_two_samples_does_not_freeze_a_tag(tmp_path, monkeypatch):
+def test_a_read_between_two_samples_does_not_freeze_a_tag(tmp_path, port, monkeypatch):
     """node-opcua samples on a timer, here once an hour, so only the client can correct what it has read."""
     tags = "flag: {at: /Press/Flag, type: bool, sampling: 1h, write: {}}"
 
     async def main():
-        async with node_server(tmp_path) as port, reading(tmp_path, f"127.0.0.1:{port}", tags) as client:
+        async with reading(tmp_path, f"127.0.0.1:{port}", tags) as client:
             await client.until(lambda: client.value("flag") == (True, "good"))
             monkeypatch.setattr(client.driver.session, "browse", None)  # the server confirms the path
             for read in (

@@ -145,7 +145,11 @@ def test_on_an_idle_link_only_a_device_that_fails_alone_is_blamed(play, configur
 
 @pytest.mark.parametrize(
     ("units", "is_cut", "alarm"),
-    [((1, 2), False, "u1:connection lost"), ((1,), False, "link bus:down"), ((1,), True, "link bus:down")],
+    [
+        ((1, 2), False, "u1:connection lost"),
+        pytest.param((1,), False, "link bus:down", marks=pytest.mark.long),
+        ((1,), True, "link bus:down"),
+    ],
 )
 def test_a_device_that_sleeps_has_its_alarm_after_a_day(
     play, configuration, monkeypatch, units, is_cut, alarm

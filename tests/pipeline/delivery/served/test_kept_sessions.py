@@ -64,6 +64,7 @@ def test_an_edit_during_a_backlog_keeps_the_session_and_every_event(tmp_path, ki
     run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("is_away", [False, True])
 @pytest.mark.parametrize("name", ["trip", "alarm"])
 def test_an_edit_of_a_device_repeats_no_state(tmp_path, kind, is_away, name):
@@ -84,6 +85,7 @@ def test_an_edit_of_a_device_repeats_no_state(tmp_path, kind, is_away, name):
     run(story())
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize(
     ("edit", "reason"),
     [
