@@ -16,6 +16,7 @@ import pytest
 
 from gateway.cluster import scrub
 from gateway.cluster.storage.generated import error_pb2, storage_service_pb2
+from gateway.cluster.storage.objects import repair
 from gateway.cluster.storage.objects.chunk_files import ChunkFiles, digest_of
 from gateway.cluster.storage.objects.disk import ChunkDisk
 from gateway.cluster.storage.objects.members import SERVICE
@@ -178,7 +179,11 @@ def test_missing_chunks_are_replicated_and_lost_ones_reported(tmp_path: Path) ->
     with_members(tmp_path, 3, scene)
 
 
-def test_the_loss_of_a_last_copy_does_not_count_as_a_repair(tmp_path: Path) -> None:
+def test_the_loss_of_a_last_copy_does_not_count_as_a_repair(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repair, "CHECK_EVERY_S", DAY_S)  # a real repair would count
+
     async def scene(*cluster: Member) -> None:
         await cluster[0].upload("a", CONTENT)
         await caught_up(*cluster)
