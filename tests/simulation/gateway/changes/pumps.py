@@ -13,6 +13,7 @@ from tests.simulation.gateway.changes.wiring import Wiring
 from tests.simulation.gateway.oracle.changed_state import rate_of
 from tests.simulation.gateway.oracle.editions import Editions, Wire
 from tests.simulation.gateway.parts.device import CHANGE_S
+from tests.simulation.gateway.parts.modbus import has_sender_closed
 from tests.simulation.gateway.parts.part import Config
 from tests.simulation.gateway.parts.registers import READ, WRITE
 from tests.simulation.gateway.parts.remote import Remote
@@ -82,6 +83,8 @@ class Pumps(Remote):
             transaction, unit, function, address, word = struct.unpack(
                 ">H4xBBHH", await reader.readexactly(12)
             )
+            if function == READ and has_sender_closed(reader):
+                continue
             while self._wiring.differences(self.world.parts["engineer"].wiring_on_disk()):
                 await asyncio.sleep(0.005)  # until it is known whether the edit takes effect
                 if reader.at_eof() or writer.is_closing():

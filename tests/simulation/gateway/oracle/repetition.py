@@ -94,9 +94,8 @@ def _causes_of_copy(timeline: Timeline, arrival: Arrival) -> list[float]:
     """Return the times of the events for which the manual requires another report that looks the same."""
     trace = timeline.trace
     options, tag = trace.site[arrival.receiver], trace.tags[trace.values[arrival.number].tag]
-    # The history contains the scans that any rule reports (docs/operate/history.md).
-    rules = trace.site.values() if arrival.receiver == "history" else [options]
-    if tag.scan_s and any(rule.get("report") == "scan" for rule in rules):
+    # The history also has the first scan after a step of the clock (docs/reference/history-queries.md).
+    if tag.scan_s and (arrival.receiver == "history" or options.get("report") == "scan"):
         return _scans_with_timestamp(timeline, arrival)[1:]
     if tag.scan_s and arrival.invalid_time_ms == PLACEHOLDER_MS:  # each run reports its first reading
         read_s = [at_s for at_s in trace.values[arrival.number].sent_s if at_s <= arrival.at_s]

@@ -14,16 +14,18 @@ from tests.simulation.gateway.trace import Value
 READ, WRITE_ONE, WRITE_MANY = 3, 6, 16
 
 
-async def read_frame(reader: asyncio.StreamReader) -> tuple[int, bytes]:
-    """Return the transaction number and the PDU of the next frame.
+def has_sender_closed(reader: asyncio.StreamReader) -> bool:
+    """Return whether a read must be skipped: the laws take a response to be a value that the gateway has."""
+    sender = getattr(reader._transport, "peer", None)
+    return sender is not None and sender.is_closing()
 
-    A read that arrives after its sender has closed the connection is skipped: the laws take a response to be
-    a value that the gateway has received.
-    """
+
+async def read_frame(reader: asyncio.StreamReader) -> tuple[int, bytes]:
+    """Return the transaction number and the PDU of the next frame."""
     while True:
         transaction, size = struct.unpack(">H2xHx", await reader.readexactly(7))
-        pdu, sender = await reader.readexactly(size - 1), getattr(reader._transport, "peer", None)
-        if pdu[0] > READ or sender is None or not sender.is_closing():
+        pdu = await reader.readexactly(size - 1)
+        if pdu[0] > READ or not has_sender_closed(reader):
             return transaction, pdu
 
 

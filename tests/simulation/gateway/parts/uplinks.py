@@ -225,8 +225,21 @@ class Scada(BrokerUplink):
         ):
             self.world.note(self.name, "first reading", self.trace.arrivals[-1])
             self._first_readings[tag] = self.trace.notes[-1]
-        elif not is_birth and (note := self._first_readings.pop(tag, None)) and metric.is_historical:
-            self.trace.notes.remove(note)  # a backlog follows the birth, and must have that reading too
+        elif not is_birth and tag in self._first_readings and not self._is_overtaken():
+            note = self._first_readings.pop(tag)
+            if metric.is_historical:
+                self.trace.notes.remove(note)  # a backlog follows the birth, and must have that reading too
+
+    def _is_overtaken(self) -> bool:
+        """Return whether the last arrival is older than an earlier one, like a value that was set aside."""
+        *earlier, last = (
+            self.trace.values.get(arrival.number)
+            for arrival in self.trace.arrivals
+            if arrival.receiver == self.name and not arrival.is_response
+        )
+        return bool(last) and any(
+            item and item.tag == last.tag and item.number > last.number for item in earlier
+        )
 
     def _is_new_node(self) -> bool:
         """Return whether the uplink has sent no DDATA since its last start."""
