@@ -89,7 +89,8 @@ def _bits(value: object) -> tuple[int, int]:
 
 
 SUNSPEC: Final = "sunspec"
-OVERFLOW: Final = "overflow"  # any int32 whose high word is 7FFFh
+OVERFLOW: Final = "overflow"
+_OVERFLOW_FROM: Final = 0x7FFF0000  # any int32 whose high word is 7FFFh
 
 
 def _invalid(value: object) -> list[object]:
@@ -187,7 +188,7 @@ class Coding(Model):
     invalid: Invalid = Field(
         default_factory=tuple,
         description='Raw values that mean "no value". sunspec: the SunSpec "not implemented" values for '
-        "the type. overflow, in the list: any int32 whose high word is 7FFFh.",
+        "the type. overflow, in the list: 7FFF0000h and all higher values.",
     )
 
     @classmethod
@@ -264,7 +265,7 @@ class Coding(Model):
                 if sentinel != OVERFLOW
                 for number in (_sentinels(kind) if isinstance(sentinel, str) else (sentinel,))
             ),
-            invalid_from=0x7FFF0000 if OVERFLOW in self.invalid else None,
+            invalid_from=_OVERFLOW_FROM if OVERFLOW in self.invalid else None,
             empty_is_invalid=is_sunspec and kind is DataType.STRING,
             low=low,
             high=high,
@@ -368,15 +369,13 @@ class Coding(Model):
     def _invalid_problems(self) -> Iterable[Problem]:
         kind = self.data_type
         for position, value in enumerate(self.invalid):
-            if value == OVERFLOW and (kind is not DataType.INT32 or self.bits is not None):
-                yield Problem(("invalid", position), f"overflow with type {self.type_name}", "a whole int32")
             if value == SUNSPEC and kind not in NOT_IMPLEMENTED and not kind.is_float:
                 listed = format_choices([member.value for member in NOT_IMPLEMENTED])
                 expected = f"{listed}, a float or a string; or an explicit list of values"
                 yield Problem(("invalid", position), f"sunspec with type {self.type_name}", expected)
-            if isinstance(value, str):
+            if value == SUNSPEC:
                 continue
             try:
-                ValueField(type=kind, start=0, invalid=(value,))
+                ValueField(type=kind, start=0, invalid=(_OVERFLOW_FROM if isinstance(value, str) else value,))
             except FoundExpectedError as error:
                 yield Problem(("invalid", position), format_value(value), error.expected)

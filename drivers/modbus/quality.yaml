@@ -83,16 +83,9 @@ maps:
     when: "In the meter maps, only active power and energy have uniform signs. Current, reactive power and most power factors keep the meter's own sign, so sums over different models can be wrong."
     remedy: "Check the signs under a known load, and reverse them with a negative `scale`."
     why: "most sources do not define the signs"
-  every overflow of the EM24-DIN: {status: done, how: "in `carlo-gavazzi-em24-full`", proof: [tests/pipeline/maps/test_catalogue.py]}
+  every overflow of the EM24-DIN: {status: done, proof: [tests/pipeline/maps/test_device_maps.py]}
   energy totals of meters with tariffs: {status: done, how: "in the maps that end in `-full`; for the replaced ones, see docs/operate/upgrading.md", proof: [tests/drivers/modbus/test_map_readings.py]}
   the imported energy of the UMG 604 with tariffs: {status: todo, kind: missing-test, why: "one source assigns it to tariff 1, as the map's notes say"}
-  every overflow in the replaced map of the EM24-DIN:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "The replaced map `carlo-gavazzi-em24` shows an overflow as a very large value, if its low word is neither FFFFh nor 0."
-    remedy: "Use `carlo-gavazzi-em24-full`, as the console does for new devices. `gateway plan` names the others."
-    why: "a released map keeps its results"
 
 imported files:
   one rule for separators, quotes and invisible characters in all CSV tables: {status: done, proof: [tests/core/test_csv_reader.py]}
