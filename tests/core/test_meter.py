@@ -33,6 +33,7 @@ from gateway.core.aggregates.meter_amounts import MeterAmounts
 from gateway.core.consumption import MeterReading
 from gateway.core.point import Point, ValueType
 from tests.core.generated_meter import MARKER, amounts, generate, generate_cycles
+from tests.support.seeds import seeds
 
 
 def replay(readings, *, falls=False):
@@ -214,7 +215,7 @@ def test_a_fast_day_after_a_slow_night_is_exact():
     assert is_exact(start, advance_all(start, day))
 
 
-@pytest.mark.parametrize("seed", range(10))
+@seeds(4, of=10)
 def test_the_rule_counts_what_the_true_readings_give(seed):
     rng = random.Random(seed)
     for _ in range(30):
@@ -229,6 +230,7 @@ def test_the_rule_counts_what_the_true_readings_give(seed):
                 previous = meter
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("length", [1, 3, 20])
 @pytest.mark.parametrize("seed", range(5))
 def test_each_period_has_what_the_true_readings_give(seed, length):
@@ -247,6 +249,7 @@ def test_each_period_has_what_the_true_readings_give(seed, length):
             assert doubts or not any(reading.is_reset for reading in readings[hours])
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("scan_s", [5, 3600])
 @pytest.mark.parametrize("scans", [2, 3, 4, 24])
 def test_each_day_or_batch_counts_also_if_only_its_start_and_end_are_read(scans, scan_s):
@@ -269,7 +272,7 @@ def test_each_day_or_batch_counts_also_if_only_its_start_and_end_are_read(scans,
 
 
 @pytest.mark.parametrize("is_carried", [False, True])
-@pytest.mark.parametrize("seed", range(5))
+@seeds(1, of=5)
 def test_a_window_counts_the_same_in_any_grouping(seed, is_carried):
     """The steps of a sliding window are carried: each begins with the meter of the one before."""
     rng = random.Random(seed)

@@ -105,6 +105,7 @@ def test_a_clock_that_is_set_back_leaves_no_wrong_value_good(edits):
     run_scenario(scenario, *edits)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("edits", [[], [WITHOUT_CURRENT_VALUES]])
 @pytest.mark.parametrize("copies", [1, 2])
 def test_history_shows_values_that_are_dated_just_before_a_loss(edits, copies):

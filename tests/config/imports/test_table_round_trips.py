@@ -95,8 +95,9 @@ def meaning(file):
     }
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 60))]
+@pytest.mark.slow
+@pytest.mark.parametrize(  # seed 3 uses a workbook
+    "seed", [pytest.param(n, marks=() if n in {0, 3} else pytest.mark.long) for n in range(60)]
 )
 def test_every_export_can_be_imported_again(tmp_path, seed):
     devices, expose = random_site(random.Random(seed))

@@ -95,6 +95,7 @@ def test_each_tag_reads_exactly_the_value_that_was_shown(link, tmp_path, view):
     assert [repr(value) for value in values] == [repr(cell.value) for cell in shown]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("order", ["ABCD", "CDAB"])
 @pytest.mark.parametrize("first", [0, 1, 2])
 def test_each_of_adjacent_floats_is_highlighted_once(tmp_path, order, first):

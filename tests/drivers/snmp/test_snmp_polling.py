@@ -151,6 +151,7 @@ def test_malformed_responses_give_no_value_until_they_end(tmp_path, edit):
     in_virtual_time(main)
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("event", ["restart", "discontinuity"])
 @pytest.mark.parametrize("size", [1, 20])
 def test_a_rate_starts_again_after_the_counter_jumps(tmp_path, event, size):

@@ -23,7 +23,7 @@ DAYS = 40
 
 
 @pytest.fixture(
-    scope="module", params=[1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 13))]
+    scope="module", params=[1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 13))]
 )
 def past(request):
     return RecordedBuilding(TenantBuilding(request.param, "2025-03-10", DAYS), keep_days=15)

@@ -61,6 +61,7 @@ def deliver(peer: Peer, **options: object) -> Bench:
     return bench
 
 
+@pytest.mark.diagonal
 @reaches("gateway.features.documents.delivery.crashes.CRASHES_MAX")
 @pytest.mark.parametrize("kind", [*ERRORS, ValueError])
 @pytest.mark.parametrize(("at_once", "is_late"), [(1, False), (3, False), (1, True)])

@@ -82,11 +82,12 @@ def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
 
 
 @pytest.mark.integration
-def test_flipped_bit_loses_at_most_its_group_and_is_reported() -> None:
+@pytest.mark.parametrize("step", [7, pytest.param(3, marks=pytest.mark.long)])
+def test_flipped_bit_loses_at_most_its_group_and_is_reported(step: int) -> None:
     disk = groups((3, 4, 5))
     original, salt = bytes(segment_inode(disk).content), salt_of(disk)
     unpacker = Unpacker()
-    for bit in range(HEADER_BYTES * 8, len(original) * 8, 3):
+    for bit in range(HEADER_BYTES * 8, len(original) * 8, step):
         content = bytearray(original)
         content[bit // 8] ^= 1 << bit % 8
         segment_inode(disk).content = content

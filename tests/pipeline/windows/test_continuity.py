@@ -8,6 +8,8 @@ from gateway.core.quality import PARTIAL, UNCERTAIN
 from tests.pipeline.windows.interruption_rig import Kill, Run, readings
 from tests.pipeline.windows.span_rig import SpanSite
 
+pytestmark = pytest.mark.slow
+
 EVENTS = ["reload", "restart", "takeover", "cold takeover"]
 MOMENTS = range(28, 43)  # around the end of each kind of span
 NEAREST = (29, 30, 39)

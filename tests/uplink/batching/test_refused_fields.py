@@ -9,6 +9,7 @@ import pytest
 from gateway.core.errors import LinkError
 from gateway.uplink.batching.sink import BatchRejectedError, NotReadyError
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 from tests.uplink.batching.engine_rig import with_engine
 from tests.uplink.rejected_store import stored_counts
 
@@ -74,7 +75,7 @@ async def test_a_search_among_rows_that_were_set_aside_delays_no_new_ones(rig):
     assert max(stored_s.get(value, 1e9) - time_s for value, time_s in offered_s.items()) < 4
 
 
-@pytest.mark.parametrize("seed", range(8))
+@seeds(3, of=8)
 @with_engine(backoff={"max": "1s"}, batch={"values": 40})
 async def test_only_refused_values_are_set_aside_and_each_field_keeps_its_order(rig, seed):
     rng = random.Random(seed)

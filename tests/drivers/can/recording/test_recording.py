@@ -91,6 +91,7 @@ RESAVE_METHODS = {
 }
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("ending", ["log", "asc"])
 @pytest.mark.parametrize("how", RESAVE_METHODS)
 def test_text_recordings_resaved_by_other_tools_are_read(ending, how, tmp_path):

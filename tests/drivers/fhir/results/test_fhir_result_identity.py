@@ -56,6 +56,7 @@ def test_a_reused_number_is_a_new_result() -> None:
     assert records.reports() == [["4"], ["2"], ["3"]]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("old", [False, True])
 @pytest.mark.parametrize("is_numbered", [False, True])
 @pytest.mark.parametrize("at", [MONDAY, FRIDAY])
@@ -83,6 +84,7 @@ def test_other_isolates_and_other_parts_of_a_report_stay() -> None:
     assert records.valid() == ["A germ2 final", "A germ3 corrected", "A revised corrected", "A seen final"]
 
 
+@pytest.mark.diagonal
 @pytest.mark.parametrize("old", [False, True])
 @pytest.mark.parametrize("at", [MONDAY, ""])
 @pytest.mark.parametrize(("status", "expected"), [("D", []), ("W", []), ("U", ["A 1 final", "A 2 final"])])

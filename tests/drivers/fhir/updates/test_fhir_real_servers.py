@@ -24,6 +24,8 @@ from tests.drivers.fhir.updates.timed_results import at, oru, pulses
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, listening, segment
 from tests.drivers.fhir.validation.map_rig import errors_in
 
+pytestmark = pytest.mark.slow
+
 
 class SlowIndex(Server):
     """Searches see only `index`. Reads and conditions are current."""

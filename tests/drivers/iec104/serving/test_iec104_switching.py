@@ -28,6 +28,8 @@ from tests.drivers.iec104.bay import (
 )
 from tests.drivers.iec104.controlled import Master
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("cause", [Cause.SPONTANEOUS, Cause.RETURN_REMOTE])
 def test_the_termination_follows_the_end_position_and_a_later_trip_is_spontaneous(tmp_path, cause):

@@ -44,7 +44,6 @@ def received(line: Line) -> list[object]:
     return [event.data if isinstance(event, Response) else type(event) for event in line.events]
 
 
-@pytest.mark.diagonal
 @pytest.mark.parametrize("mode", Mode)
 @pytest.mark.parametrize("baud", BAUDS)
 @pytest.mark.parametrize("prefix", ["", "00", "0903fa", "echo"])
@@ -125,7 +124,6 @@ def test_timeout_reports_the_damaged_data_of_its_own_request(mode: Mode) -> None
         assert line.wait(3 * TIMEOUT) == [TimedOut(READ, was_sent=True, damaged_bytes=len(data))]
 
 
-@pytest.mark.diagonal
 @pytest.mark.parametrize("mode", Mode)
 @pytest.mark.parametrize("baud", BAUDS)
 @pytest.mark.parametrize("prefix", ["", "00", "0903fa", "other unit"])

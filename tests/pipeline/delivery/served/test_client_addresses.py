@@ -13,7 +13,7 @@ from gateway.pipeline.delivery.served import client_addresses
 from tests.pipeline.delivery.served.feeder import FIRST, TRIP, Feeder
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.parametrize("kind", ["iec104", "dnp3"])
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("kind", ["iec104", "dnp3"])]
 CENTRE, LAPTOP = "10.0.0.5", "10.0.0.9"
 MASTER = "master: {remote: 1, "
 

@@ -12,7 +12,7 @@ from gateway.api.ports import Configuration
 from tests.pipeline.delivery.served.feeder import FIRST, TRIP, Feeder
 from tests.support.virtual_time import run
 
-pytestmark = pytest.mark.parametrize("kind", ["iec104", "dnp3"])
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("kind", ["iec104", "dnp3"])]
 NOTE = "The server scada restarts, and disconnects its clients"
 
 

@@ -21,6 +21,7 @@ from drivers.dicom.child.anonymising.pseudonyms import KEY_FILE, Pseudonyms
 from drivers.dicom.child.sending import Sending
 from drivers.dicom.confidentiality import TABLE
 from tests.drivers.dicom.peers import enlarge, images
+from tests.support.seeds import sample
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
 with warnings.catch_warnings(action="ignore"):  # some sample files are slightly malformed
@@ -198,7 +199,7 @@ def test_overlays_embedded_in_pixel_data_are_rejected(tmp_path: Path) -> None:
         clean(source, tmp_path)
 
 
-@pytest.mark.parametrize("name", ["CT_small.dcm", "693_J2KI.dcm", "MR_small.dcm"])
+@pytest.mark.parametrize("name", sample(["CT_small.dcm", "693_J2KI.dcm", "MR_small.dcm"], every=2))
 def test_truncated_object_is_rejected(name: str, tmp_path: Path) -> None:
     data = FILES[name].read_bytes()
     pixels = dcmread(FILES[name]).PixelData
