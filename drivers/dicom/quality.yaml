@@ -77,8 +77,8 @@ attributes:
   storage commitment to a modality for an edited SOP Instance UID: {status: todo, kind: defect, why: "the archive commits to the new UID, so the modality gets a failure report for its own"}
   any standard keyword in routes, and unreadable attributes are not absent: {status: done, proof: [tests/drivers/dicom/test_dicom_unreadable.py, tests/drivers/dicom/test_dicom_requests.py]}
   a wrong length that ends exactly at a later attribute:
-    status: todo
-    kind: defect
+    status: exempt
+    why: "the bytes are those of a valid object with one long value"
     risk: wrong
     when: "If an attribute has a wrong length that ends exactly at a later attribute, the damage is not detected. The attributes in between count as absent."
     remedy: "There is no remedy in the gateway. Have the sender corrected."

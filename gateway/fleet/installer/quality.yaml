@@ -48,8 +48,8 @@ rolling back a change:
   values in a moved journal are delivered after a rollback: {status: todo, kind: not-planned, why: "they are delivered when `journal: directory` points there again"}
   values that only the previous rules select during probation: {status: done, proof: [tests/pipeline/delivery/test_held_streams.py]}
   values of tags that were removed, renamed or no longer served during probation:
-    status: todo
-    kind: defect
+    status: exempt
+    why: "the change has ordered that these tags are not read or kept"
     risk: lost
     when: "A rollback cannot recover the values of tags that the change had removed, or had both renamed and taken out of a publish rule, nor the events of tags that it had taken from a server."
     remedy: "Remove tags in a change of its own. Keep a [history](../operate/history.md) of all tags."
