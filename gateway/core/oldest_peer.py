@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final
 
 OLDEST_PEER: Final = "0.6.0"
 UNNAMED_RELEASE: Final = "0.4.0 or earlier"  # their handshakes have no version
 
 
+@lru_cache(maxsize=16)  # a member asks for each message
 def is_too_old(version: str) -> bool:
     """Return whether a version is before `OLDEST_PEER`. One without a number, such as `source`, is not."""
     numbers = _major_and_minor(version)
