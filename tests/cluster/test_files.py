@@ -14,6 +14,7 @@ import pytest
 
 from tests.cluster.member_rig import TcpProxy, cache_gateway
 from tests.cluster.members import Members
+from tests.kit.simulate.simulator import gateway as say
 from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import ROOT, until
@@ -53,16 +54,22 @@ def members(tmp_path: Path) -> Iterator[Members]:
     no_tracebacks(members.gateways.values())
 
 
-def put(gateway: Gateway, file: Path, *arguments: str) -> str:
-    done = cluster_command(gateway, "put", KEY, "--file", str(file), *arguments)
+def in_process(gateway: Gateway, *arguments: str) -> str:
+    """Run a command that must succeed, without the cost of a new interpreter."""
+    done = say("cluster", *arguments, "--state", str(gateway.state), columns=400)
     assert not done.returncode, done.stderr
-    return done.stdout.decode()
+    return done.stdout
+
+
+def put(gateway: Gateway, file: Path, *arguments: str) -> str:
+    return in_process(gateway, "put", KEY, "--file", str(file), *arguments)
 
 
 def stored_digest(gateway: Gateway) -> str:
-    done = cluster_command(gateway, "get", KEY)
-    assert not done.returncode, done.stderr
-    return hashlib.sha256(done.stdout).hexdigest()
+    out = gateway.folder / "stored.pdf"
+    out.unlink(missing_ok=True)
+    in_process(gateway, "get", KEY, "--output", str(out))
+    return hashlib.sha256(out.read_bytes()).hexdigest()
 
 
 @pytest.mark.cold_start
@@ -74,14 +81,11 @@ def test_every_member_has_the_complete_old_or_new_file(members: Members, tmp_pat
     assert "put is done, revision" in put(gateways[1], file)
     out = tmp_path / "out.pdf"
     for gateway in gateways.values():
-        assert (
-            f"{len(first)} bytes"
-            in cluster_command(gateway, "get", KEY, "--output", str(out)).stdout.decode()
-        )
+        assert f"{len(first)} bytes" in in_process(gateway, "get", KEY, "--output", str(out))
         assert out.read_bytes() == first
     for number, gateway in gateways.items():
         assert peak_kb(gateway) - before[number] < 12_000, "a file is not held in memory"
-    assert b"application/pdf" in cluster_command(gateways[2], "get", "manual/*").stdout
+    assert "application/pdf" in in_process(gateways[2], "get", "manual/*")
 
     # Kill a member during the next upload: each member has one complete file, and later the new one.
     file.write_bytes(second)
