@@ -51,7 +51,7 @@ def site(
         yield site
 
 
-@pytest.mark.parametrize("frozen", ["follower", "leader"])
+@pytest.mark.parametrize("frozen", [pytest.param("follower", marks=pytest.mark.long), "leader"])
 def test_short_leases_keep_their_keys_while_a_gateway_is_frozen(site: FailingCluster, frozen: str) -> None:
     leader = site.members.leader()
     number = leader if frozen == "leader" else leader % 3 + 1

@@ -12,7 +12,11 @@ from tests.clients.sdk_rig import LANGUAGES, runner
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
 
 
-@pytest.mark.parametrize("language", LANGUAGES)
+# In CI, Python runs the cases in test_conformance.py, and changes gateways in test_failures.py.
+@pytest.mark.parametrize(
+    "language",
+    [pytest.param(each, marks=pytest.mark.long) if each == "python" else each for each in LANGUAGES],
+)
 @round_counts
 def test_programs_are_unaffected_by_gateway_failures(
     failing_site: FailingCluster, language: str, rounds: int, tmp_path: Path

@@ -15,7 +15,7 @@ from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.engines.s3_store import garage, storage_section
 
-pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(900)]
 
 
 class StoreSite(FailingCluster):
@@ -41,7 +41,7 @@ class StoreSite(FailingCluster):
 
 @pytest.mark.parametrize(
     ("new_servers", "section_of"),
-    [(EtcdMembers, etcd_section), pytest.param(NatsServers, nats_section, marks=pytest.mark.long)],
+    [(EtcdMembers, etcd_section), (NatsServers, nats_section)],
     ids=["etcd", "nats"],
 )
 @round_counts
@@ -56,7 +56,6 @@ def test_programs_are_unaffected_by_the_store_engine_and_its_failures(
             site.stop()
 
 
-@pytest.mark.long
 def test_programs_work_with_objects_in_an_s3_store(tmp_path: Path) -> None:
     folder = tmp_path / "store"
     folder.mkdir()

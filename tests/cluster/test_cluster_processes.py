@@ -36,6 +36,7 @@ def test_no_acknowledged_write_is_lost_under_kills_freezes_and_partitions(
     no_tracebacks(site.members.gateways.values())
 
 
+@pytest.mark.long
 @pytest.mark.never_repeated
 def test_five_members_survive_partitions_and_packet_loss(tmp_path: Path, background: Background) -> None:
     with network(range(1, 6)) as net:

@@ -17,6 +17,7 @@ from gateway.cluster.wire.changes import Follow, end_of
 from gateway.cluster.wire.frames import VERSION, Asks, ClientHello, ClientRequest, encode_frame
 from tests.cluster.members import NAME, Members
 from tests.cluster.pbft_members import PbftMembers
+from tests.support.seeds import sample
 from tests.system.process import no_tracebacks
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
@@ -24,9 +25,7 @@ PREFIX = b"recipe/"
 SEEN = 100  # writes before each fault and after the last
 
 
-@pytest.mark.parametrize(
-    "algorithm", ["raft", "pbft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab"))]
-)
+@pytest.mark.parametrize("algorithm", sample(["raft", "pbft", "paxos", "zab"], every=4))
 def test_watch_continues_on_another_member_when_its_member_is_killed(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "2s"}
     members = (

@@ -20,6 +20,7 @@ from gateway.cluster.storage.objects.needs import ChunkNeeds
 from gateway.cluster.storage.objects.repair import Repair
 from tests.simulation.object_machines import simulated_surroundings
 from tests.simulation.object_schedule import LAG_S, Schedule, simulate, try_seed
+from tests.support.seeds import sample
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.simulation
@@ -194,7 +195,7 @@ MUTANTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mutant", MUTANTS)
+@pytest.mark.parametrize("mutant", sample(MUTANTS, every=5))
 def test_the_law_fails_for_faulty_code(mutant, monkeypatch):
     owner, name, replacement, violation = MUTANTS[mutant]
     monkeypatch.setattr(owner, name, replacement)

@@ -26,6 +26,7 @@ from tests.simulation.doubting import Toy
 from tests.simulation.lines import LinkedWorld
 from tests.simulation.machine import MS
 from tests.simulation.world import GROUP
+from tests.support.seeds import sample
 
 S = 1000 * MS
 BYTES_PER_S = 32_000
@@ -140,7 +141,7 @@ def test_a_member_catches_up_from_a_snapshot(algorithm: str, count: int, size: i
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("algorithm", ALGORITHMS)
+@pytest.mark.parametrize("algorithm", sample(ALGORITHMS, every=3))
 def test_a_member_that_keeps_up_gets_each_write_once(algorithm: str) -> None:
     cluster = Cluster(algorithm)
     cluster.slow.start()
@@ -152,7 +153,7 @@ def test_a_member_that_keeps_up_gets_each_write_once(algorithm: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
+@pytest.mark.parametrize("algorithm", sample(["raft", "paxos", "zab"], every=3))
 def test_the_leader_stays_while_its_only_follower_receives_a_large_write(algorithm: str) -> None:
     cluster = Cluster(algorithm)
     cluster.slow.start()

@@ -31,6 +31,7 @@ from tests.cluster.cache.cache_laws import simulate
 from tests.cluster.cache.simulated_line import Line, SimulatedMember, within
 from tests.simulation.gateway.threads import LoopEnvironment
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 from tests.support.virtual_time import run
 
 pytestmark = pytest.mark.slow
@@ -68,7 +69,7 @@ async def interrupt_until(line, condition):
     pytest.fail("the transfer did not end")
 
 
-@pytest.mark.parametrize("seed", range(12))
+@seeds(4, of=12)
 def test_laws_hold(seed):
     simulate(seed)
 

@@ -109,7 +109,11 @@ async def poll_and_disconnect(member, seconds):
 
 @pytest.mark.parametrize(
     ("site", "receive"),
-    [(serving, receive_events), (outstation, poll_events), (outstation, poll_and_disconnect)],
+    [
+        (serving, receive_events),
+        pytest.param(outstation, poll_events, marks=pytest.mark.long),
+        (outstation, poll_and_disconnect),
+    ],
 )
 def test_a_control_centre_gets_only_unconfirmed_events_from_the_other_gateway(tmp_path, site, receive):
     async def play(rig):

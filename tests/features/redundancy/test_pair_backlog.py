@@ -162,9 +162,13 @@ FAULTS = {
     "active has the only copy": (return_with_the_only_copy, 2),
     "active loses the broker": (switch_without_broker, 1),
 }
+# "active has the only copy" includes both of these.
+SIMPLER = {"standby loses the device", "active restarts"}
 
 
-@pytest.mark.parametrize("name", FAULTS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.long if name in SIMPLER else ()) for name in FAULTS]
+)
 def test_no_gap_and_a_short_overlap(tmp_path, name):
     async def play(rig):
         fault, changes = FAULTS[name]

@@ -99,7 +99,7 @@ async def repair(rig, members):
     await asyncio.sleep(30)
 
 
-@pytest.mark.parametrize("is_partner_stopped", [False, True])
+@pytest.mark.parametrize("is_partner_stopped", [pytest.param(False, marks=pytest.mark.long), True])
 def test_totals_that_no_gateway_could_save_are_uncertain_until_they_are_accepted(
     tmp_path, is_partner_stopped
 ):

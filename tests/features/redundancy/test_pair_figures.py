@@ -125,7 +125,7 @@ class ConvertedRig(PairRig):
         return await super().__aenter__()
 
 
-@pytest.mark.parametrize("established", [1, 2])
+@pytest.mark.parametrize("established", [pytest.param(1, marks=pytest.mark.long), 2])
 def test_established_totals_and_windows_win_whichever_gateway_is_active(tmp_path, established):
     async def main():
         async with ConvertedRig(tmp_path, {established: 5000}) as rig:
@@ -158,7 +158,7 @@ def test_two_established_totals_are_kept_until_the_operator_chooses(tmp_path):
     run(main())
 
 
-@pytest.mark.parametrize("is_repaired", [True, False])
+@pytest.mark.parametrize("is_repaired", [pytest.param(True, marks=pytest.mark.long), False])
 def test_an_alarm_of_the_former_active_gateway_ends_only_with_its_condition(tmp_path, is_repaired):
     async def main():
         async with PairRig(tmp_path, site(is_shared=False)) as rig:

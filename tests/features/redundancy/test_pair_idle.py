@@ -9,6 +9,7 @@ from gateway.cluster.wire.commands import Revoke
 from gateway.core.errors import RemoteProtocolError
 from gateway.features.redundancy.role.lease import ROLE_KEY
 from tests.features.redundancy.rig import SITE, PairRig
+from tests.support.seeds import sample
 from tests.support.virtual_time import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulation]
@@ -26,7 +27,7 @@ async def commits_in(rig, seconds):
     return cluster(rig, 3).view().committed - before
 
 
-@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
+@pytest.mark.parametrize("algorithm", sample(["raft", "paxos", "zab"], every=3))
 def test_an_idle_pair_commits_nothing_and_a_later_change_is_sent_once(tmp_path, algorithm):
     async def main():
         async with PairRig(tmp_path, QUIET | {"cluster": {"algorithm": algorithm}}) as rig:

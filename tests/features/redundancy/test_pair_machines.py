@@ -54,7 +54,7 @@ async def switch_when_ready(rig):
     await rig.switch()
 
 
-@pytest.mark.parametrize("order", [(2, 3, 1), (1, 3, 2)])
+@pytest.mark.parametrize("order", [(2, 3, 1), pytest.param((1, 3, 2), marks=pytest.mark.long)])
 def test_a_converted_gateway_keeps_its_data_in_any_order_of_starts(tmp_path, order):
     async def main():
         rule = {"uplink": "cloud", "match": "plc/setpoint", "topic": "set", "reply": "ack"}
@@ -89,7 +89,9 @@ def test_a_converted_gateway_keeps_its_data_in_any_order_of_starts(tmp_path, ord
     run(main())
 
 
-@pytest.mark.parametrize(("old", "working", "leader"), [(1, 2, 3), (2, 1, 1)])
+@pytest.mark.parametrize(
+    ("old", "working", "leader"), [(1, 2, 3), pytest.param(2, 1, 1, marks=pytest.mark.long)]
+)
 def test_a_new_gateway_takes_the_place_of_the_old_one(tmp_path, old, working, leader):
     async def main():
         async with MachineRig(tmp_path, SITE) as rig:

@@ -88,6 +88,7 @@ class Shift(NamespaceSite):
         self.until(has_overlap_ended, "the end of the overlap")
 
 
+@pytest.mark.long
 def test_a_pause_and_a_kill_leave_no_gap_in_the_database_and_repeat_no_command(tmp_path):
     """Every assertion also holds if a stalled machine moves the role or rejects a command."""
     with ExitStack() as stack:

@@ -16,8 +16,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 DAY_NS = 86_400 * NS_PER_S
 
 
-@pytest.mark.parametrize("behind", [1, 2])
-@pytest.mark.parametrize("source", ["partner", "store"])
+@pytest.mark.parametrize(
+    ("source", "behind"),
+    [
+        ("partner", 2),
+        ("store", 1),
+        pytest.param("partner", 1, marks=pytest.mark.long),
+        pytest.param("store", 2, marks=pytest.mark.long),
+    ],
+)
 def test_a_wrong_clock_does_not_make_an_old_total_win(tmp_path, behind, source):
     async def main():
         rig = PairRig(tmp_path, site())

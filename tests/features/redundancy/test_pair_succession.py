@@ -44,7 +44,7 @@ async def until_ready(rig, member):
     await rig.until(lambda: rig.service(member).status().survives_failure)
 
 
-@pytest.mark.parametrize(("running", "stopped"), [(2, 3), (3, 2)])
+@pytest.mark.parametrize(("running", "stopped"), [pytest.param(2, 3, marks=pytest.mark.long), (3, 2)])
 def test_a_replaced_gateway_stays_out_once_any_member_has_rejected_it(tmp_path, running, stopped):
     async def main():
         async with MachineRig(tmp_path, site_with_server) as rig:

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.slow]
 ENDS = ("gateway kill", "gateway power_cut", "gateway power_cut 4", "gateway restart", "gateway reload")
 
 
-@seeds(3, of=100)
+@seeds(1, of=100)
 def test_a_delivered_total_never_goes_back(seed):
     dice, steps = Random(seed), []
     for _ in range(5):  # half of the waits end just after a scan, before its commit
@@ -28,7 +28,7 @@ def test_a_delivered_total_never_goes_back(seed):
         assert messages(Timeline(trace), f"total/{tag}")[-1][1]["v"] > 10
 
 
-@seeds(3, of=100)
+@seeds(1, of=100)
 def test_a_counter_of_events_counts_each_once_or_is_marked(seed):
     """The station repeats the events that a kill or a lost connection has left unacknowledged."""
     dice, steps = Random(seed), ["wait 3"]

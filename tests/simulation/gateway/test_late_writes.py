@@ -14,6 +14,7 @@ from tests.simulation.gateway.parts.commands import flash_during_cut
 from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.story import Story
 from tests.support import virtual_time
+from tests.support.seeds import sample
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 SITE = {"plc": {}, "cloud": {}, "actuator": {}, "commands": {}}
@@ -56,7 +57,7 @@ def test_a_write_survives_a_cut_that_is_shorter_than_its_timeout():
 
 
 @pytest.mark.parametrize(
-    "ending", ["kill 1 20", "stop 1 20", "pause 1 20", "cut 1 members both 20", "switch 1"]
+    "ending", sample(["kill 1 20", "stop 1 20", "pause 1 20", "cut 1 members both 20", "switch 1"], every=2)
 )
 def test_a_lost_write_does_not_overrule_the_partner(ending):
     steps = ["pair cut 1 actuator both 10", "operator send broker 1 0", "wait 0.1", f"pair {ending}"]

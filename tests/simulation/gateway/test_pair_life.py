@@ -77,9 +77,13 @@ CASES = {
         "consumption counted twice",
     ),
 }
+# tests/features/redundancy/test_pair_figures.py shows the same directly.
+REPEATING = {"conversion", "restore alone", "exclusive link"}
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.long if name in REPEATING else ()) for name in CASES]
+)
 def test_a_story_obeys_the_laws(name):
     assert run(CASES[name].story())[1] == []
 

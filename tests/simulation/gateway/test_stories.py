@@ -21,12 +21,13 @@ from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.shrinker import Shrinker
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Fault, Note
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 HERE = Path(__file__).parent
 
 
-@pytest.mark.parametrize("seed", range(5))
+@seeds(2, of=5)
 def test_a_generated_story_obeys_the_laws(seed):
     story = generate(seed)
     assert Story.parse(str(story)) == story

@@ -16,6 +16,10 @@ from tests.cluster.storage.sites.combinations import combination_for_seed
 from tests.cluster.storage.sites.plant import LinkedSites
 
 SEEDS = dict.fromkeys(TRIALS, range(2)) | {"agreement": range(4), "lag": [27]}  # four kinds of agreement
+FEW_SEEDS = [  # all trials share one simulation
+    pytest.param(trial, seeds, marks=() if trial == "combinations" else pytest.mark.long)
+    for trial, seeds in SEEDS.items()
+]
 MORE_SEEDS = [pytest.param(trial, range(8), marks=pytest.mark.long) for trial in TRIALS if trial != "lag"]
 
 
@@ -36,7 +40,7 @@ def traffic(trial: str, seed: int) -> tuple[int, int]:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(("trial", "seeds"), [*SEEDS.items(), *MORE_SEEDS])
+@pytest.mark.parametrize(("trial", "seeds"), [*FEW_SEEDS, *MORE_SEEDS])
 def test_runs_are_identical_under_different_hash_seeds(trial: str, seeds: Sequence[int]) -> None:
     first, second = [
         subprocess.run(

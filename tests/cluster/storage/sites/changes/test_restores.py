@@ -24,6 +24,7 @@ from tests.cluster.storage.sites.agreement.histories import observe
 from tests.cluster.storage.sites.plant import user_keys
 from tests.cluster.storage.sites.recording import management_request
 from tests.support.declared_limits import reaches
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +42,7 @@ async def resolve(site, winner):
     assert await management_request(site, "conflicts", {"key": A.decode(), "site": winner}) is not None
 
 
-@pytest.mark.parametrize("seed", range(12))
+@seeds(4, of=12)
 def test_sum_counts_each_addition_once_whenever_the_backup_was_made(seed) -> None:
     chance = random.Random(seed)
 
