@@ -10,12 +10,12 @@ import msgspec
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.quality import SPAN_START, STALE, as_possible_repeat
 from gateway.pipeline.flow.reporting.batch_rows import item_at
+from gateway.uplink.influx.other_writers import OtherWriters, PairRole
 
 _EVENT: Final = BatchKind.EVENT  # in Python 3.11, looking up a member of an enum is slow
 # Limit (Databases and HTTP): Different timestamps of one tag that an InfluxDB uplink remembers.
 # Beyond: An event whose device time is not newer than all forgotten ones is moved by some nanoseconds.
 TIMES_MAX: Final = 8
-_RUN_NS: Final = 10_000  # the offsets of one run after a crash
 
 
 class UsedTimes(NamedTuple):
@@ -50,9 +50,7 @@ class DistinctTimes:
         # Two events of a tag have had the same gateway time in different requests.
         self.repeating_devices: Final[set[str]] = set()
         self.has_coarse_times = False  # there was an event of such a device, or with a device time
-        self.epoch_after_crash = 0  # this run's, if the last times of the previous run are unknown
-        self.crashes = 0  # of all earlier runs
-        self._unknown_ns: Final[dict[Hashable, int]] = {}  # by series: the newest time that it may have had
+        self.others: Final = OtherWriters()
         self._last: Final[dict[Hashable, UsedTimes]] = {}
         self._newest_ns: Final[dict[tuple[str, str], int]] = {}  # by stream and device, of `_last`
         # By stream and device: the last events, if they share a time and an offset. `_last` may lack them.
@@ -61,7 +59,9 @@ class DistinctTimes:
     def copy(self) -> DistinctTimes:
         """Return a copy for `snapshot`, quickly."""
         copy = DistinctTimes()
-        copy.crashes = self.crashes
+        copy.others.gap = self.others.gap
+        copy.others.bounds_ns.update(self.others.bounds_ns)
+        copy.others.leads_ns.update(self.others.leads_ns)
         copy.repeating_devices.update(self.repeating_devices)
         copy._last.update(self._last)
         copy._uniform.update(self._uniform)
@@ -78,6 +78,12 @@ class DistinctTimes:
         for (stream, device, tag), used in times.items():
             self._last[stream, device, tag] = used
             self._newest_ns[stream, device] = max(self._newest_ns.get((stream, device), 0), *used.times_ns)
+
+    def on_role(self, role: PairRole | None, now_ns: int) -> None:
+        """Check each tag's next event, because the gateway's role in a pair has changed."""
+        self.others.on_role(role, now_ns)
+        for key in list(self._uniform):
+            self._spread(key)
 
     def offset_ns(
         self,
@@ -121,6 +127,8 @@ class DistinctTimes:
                 if common_ns > times_ns[0] and is_alike:
                     kept = TIMES_MAX - 1  # these times ascend, so they need no `_fold`
                     self._uniform[key] = batch, (common_ns, *times_ns[:kept]), _fold((0, *offsets_ns))
+                    if source_ns is not None:
+                        self.others.note_time(key, common_ns, batch.time_ns())
                     return batch
                 is_same_read = source_ns is None and common_ns == times_ns[0]
                 if is_same_read and isinstance(batch.time_quality, int):
@@ -148,19 +156,20 @@ class DistinctTimes:
                 _fold(times_ns + used.times_ns[1:]), _fold(offsets_ns + used.offsets_ns[1:]), (value, quality)
             )
 
-    def _pass_earlier_runs(self, series: Hashable) -> int:
-        """Raise the last offset of a series into a range that belongs to this run, and return it."""
+    def _raise_offset(self, series: Hashable, minimum_ns: int) -> int:
+        """Raise the last offset of a series to a minimum, and return it."""
         used = self._last[series]
-        offset_ns = max(used.offsets_ns[0], _RUN_NS * (1 + self.crashes % 99))
+        offset_ns = max(used.offsets_ns[0], minimum_ns)
         self._last[series] = used._replace(offsets_ns=(offset_ns, *used.offsets_ns[1:]))
         return offset_ns
 
     def _separate_rows(self, stream: str, batch: Batch) -> Batch:
-        is_event = batch.kind is BatchKind.EVENT
+        is_event, gap, arrival_ns = batch.kind is BatchKind.EVENT, self.others.gap, batch.time_ns()
         times: list[int | None] = []
         moved: list[int] = []  # rows that were moved from the gateway's time
         repeats: set[int] = set()
-        is_changed, newest_ns = False, self._newest_ns.get((stream, batch.layout.device), 0)
+        key = stream, batch.layout.device
+        is_changed, newest_ns = False, self._newest_ns.get(key, 0)
         for row, (point, value, quality, source_ns) in enumerate(batch.rows()):
             time_ns = batch.time_ns(source_ns)
             newest_ns = max(newest_ns, time_ns)
@@ -174,21 +183,19 @@ class DistinctTimes:
             )
             if is_new and (source_ns is not None or point.device in self.repeating_devices):
                 self.has_coarse_times = True
-                is_resent = batch.epoch != self.epoch_after_crash
-                if self.epoch_after_crash and (source_ns is not None or is_resent):
-                    # Whatever was confirmed before the crash is dated before the first event arrived.
-                    unknown_ns = self._unknown_ns.setdefault(series, max(time_ns, batch.time_ns()))
+                if gap is not None and (source_ns is not None or gap.is_resent(batch)):
                     is_forgotten = offset_ns > 0 and time_ns not in earlier.times_ns[: TIMES_MAX - 1]
-                    if time_ns <= unknown_ns or is_forgotten:
-                        offset_ns = self._pass_earlier_runs(series)
-                    if is_resent and offset_ns >= _RUN_NS:  # it may be stored, with another offset
+                    if time_ns <= self.others.bound_ns(series, time_ns, arrival_ns) or is_forgotten:
+                        offset_ns = self._raise_offset(series, gap.offset_ns)
+                    if gap.may_be_stored(batch, offset_ns):
                         repeats.add(row)
+                self.others.note_time(series[:2], time_ns, arrival_ns)
             times.append(time_ns + offset_ns if offset_ns else source_ns)
             if offset_ns:
                 is_changed = True
                 if source_ns is None:
                     moved.append(row)
-        self._newest_ns[stream, batch.layout.device] = newest_ns
+        self._newest_ns[key] = newest_ns
         if not is_changed:
             return batch
         if repeats:

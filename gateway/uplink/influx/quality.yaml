@@ -40,13 +40,21 @@ uplink:
   equal timestamps across a crash: {status: done, proof: [tests/simulation/gateway/test_rare_losses.py::test_events_with_one_timestamp_are_all_stored_across_crashes]}
   a burst of messages across a crash: {status: done, proof: [tests/uplink/influx/test_influx_servers.py::test_a_crash_within_a_burst_of_messages_replaces_none_of_them]}
   late events across a crash: {status: done, proof: [tests/uplink/influx/test_distinct_times.py::test_a_crash_replaces_no_event_and_repeats_none_without_a_mark]}
-  other equal timestamps across a crash or a takeover:
+  equal timestamps across a takeover, a restart or change after a crash, and a crash with a device clock that is ahead: {status: done, proof: [tests/uplink/influx/test_other_writers.py]}
+  equal timestamps across several changes of a pair's writer:
     status: todo
     kind: defect
     risk: lost
-    when: "InfluxDB can replace an event with a later one of the same tag and timestamp, or store a late event twice, nanoseconds apart and unmarked: after a takeover, after a crash that a restart or a change of the uplink follows, or after a crash if the device's clock is ahead."
+    when: "In a redundant pair, an event can replace the partner's event of the same tag and timestamp if the role moves twice during an outage of InfluxDB, if the standby fills in for a second time, or if the device's clock is ahead and its first event after a takeover is late."
     remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
-    why: "only a stop saves the last times, and an offset for every value would make each redelivery a second point"
+    why: "the gateways do not share their last times, and an offset for every event would change all timestamps"
+  a state that is reported again after equal timestamps:
+    status: todo
+    kind: defect
+    risk: lost
+    when: "If the last two events of a tag before a crash or a takeover have one timestamp, and the device then reports its state again, that replaces the first of them in InfluxDB."
+    remedy: "Have the device send distinct timestamps, or store such events in PostgreSQL."
+    why: "moving the state would store every other state twice"
   shards that do not last whole hours: {status: todo, kind: defect, why: "a conflict applies to a whole hour, so acceptable values in it also go to the field for their type"}
   lines that VictoriaMetrics drops for its series limits or relabeling:
     status: exempt

@@ -111,6 +111,8 @@ class InfluxSink(PostingSink[Lines]):
 
     async def check(self) -> None:
         """Verify the login and the database, and identify the server."""
+        if self._times_file is not None:
+            self._times_file.follow_role(self._times)
         if self._database_remark is None:
             self._database_remark = remark = await self.describe_missing_database()
             if remark:
@@ -152,6 +154,8 @@ class InfluxSink(PostingSink[Lines]):
                 alarm_line, gateway=self._gateway, received_ns=record.batch.time_ns(), times=self._times
             )
             return [_row(topic, convert(topic, payload)) for topic, payload in record.messages()]
+        if self._times_file is not None:
+            self._times_file.follow_role(self._times)
         batch, rows = record.batch, []
         for part, if_expired in date_current_values(batch) if batch.confirmed else ((batch, None),):
             if text := _lines(record, separated := self._times.separate(record.stream, part)):

@@ -49,6 +49,7 @@ class Sender:
         compiled = compile_uplink(site, site.uplinks["out"])
         assert not compiled.problems
         files = {"filesystem": RealFileSystem(), "state": folder, "key": "out"}
+        files |= {"position": lambda: (1, 0), "gate": None}
         ports = SimpleNamespace(
             clock=SystemClock(), run_in_thread=asyncio.to_thread, refused=(), caught_up=None, **files
         )

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from gateway.core.batch import Batch, BatchKind, Recurrence
 from gateway.core.quality import GOOD, SPAN_START, STALE, UNCERTAIN
 from gateway.uplink.influx.distinct_times import TIMES_MAX, DistinctTimes
+from gateway.uplink.influx.other_writers import OtherWriters
 from tests.pipeline.flow.hub_rig import layout
 from tests.support.declared_limits import reaches
 
@@ -77,30 +78,35 @@ def test_an_event_replaces_none_whose_time_is_forgotten(late):
     assert len(set(written)) == len(written)
 
 
-def write_events(points, events, *, crashes):
-    """Write (number, device time, epoch) as the run after some crashes does. Event N arrives at time N."""
+def write_events(points, events, *, crashed=None):
+    """Write (number, device time, epoch) in a run, and return its times. Event N arrives at time N."""
     times = DistinctTimes()
-    times.crashes, times.epoch_after_crash = crashes, crashes and crashes + 1
+    if crashed is not None:
+        times.others.leads_ns.update(crashed.others.leads_ns)
+        times.others.on_crash((2, 0))
     for number, time, epoch in events:
         marks = {"received_ns": number * 10**9, "source_time_ns": time * 10**9, "epoch": epoch}
         event = Batch(layout=LAYOUTS[0], columns=(0,), values=(number,), kind=BatchKind.EVENT, **marks)
         ((_, _, quality, time_ns),) = times.separate("s", event).rows()
         points[time_ns] = number, quality
+    return times
 
 
 @given(
     st.lists(st.sampled_from([0, 0, 0, 1, 2, 9, 12]), min_size=3, max_size=30),
     st.lists(st.integers(0, 30), min_size=3, max_size=3).map(sorted),
+    st.sampled_from([0, 0, -5, 1, 5, 3600]),
 )
-@example([0, 2, 2], [1, 1, 1])  # an older event, and then a time from before the crash
-@example([0] * 20 + [12], [1, 21, 21])  # a repeated event that follows many newer ones
-def test_a_crash_replaces_no_event_and_repeats_none_without_a_mark(delays, limits):
+@example([0, 2, 2], [1, 1, 1], 0)  # an older event, and then a time from before the crash
+@example([0] * 20 + [12], [1, 21, 21], 0)  # a repeated event that follows many newer ones
+@example([0, 2, 2], [1, 1, 1], 3600)
+def test_a_crash_replaces_no_event_and_repeats_none_without_a_mark(delays, limits, lead):
     confirmed, written, accepted = limits
-    events = [(20 + n, 20 + n - delay, 1 + (n >= accepted)) for n, delay in enumerate(delays)]
+    events = [(20 + n, 20 + n + lead - delay, 1 + (n >= accepted)) for n, delay in enumerate(delays)]
     points = {}
-    write_events(points, events[:written], crashes=0)
+    crashed = write_events(points, events[:written])
     assert all(quality == GOOD for _, quality in points.values())
-    write_events(points, events[confirmed:], crashes=1)
+    write_events(points, events[confirmed:], crashed=crashed)
     assert {number for number, _ in points.values()} == {number for number, _, _ in events}
     good = [number for number, quality in points.values() if quality == GOOD]
     assert len(set(good)) == len(good)
@@ -109,13 +115,24 @@ def test_a_crash_replaces_no_event_and_repeats_none_without_a_mark(delays, limit
 
 def test_a_crash_moves_only_the_first_event_of_a_punctual_backlog():
     points = {}
-    write_events(points, [(n, n, 1) for n in range(1, 30)], crashes=1)
+    write_events(points, [(n, n, 1) for n in range(1, 30)], crashed=DistinctTimes())
     assert list(points.items())[1:] == [(n * 10**9, (n, GOOD)) for n in range(2, 30)]
+
+
+def test_the_saved_lead_of_a_clock_changes_rarely_and_ends_after_its_correction():
+    others, saved = OtherWriters(), []
+    for second in range(10_000):
+        lead_ms = 3_600_000 + second // 10 + second % 7 if second < 5_000 else 0  # it drifts and jitters
+        others.note_time(("s", "a"), second * 10**9 + lead_ms * 10**6, second * 10**9)
+        saved.append(others.leads_ns["s", "a"])
+    assert len(set(saved[:5_000])) == 1
+    assert len(set(saved)) < 10
+    assert saved[-1] < 60 * 10**9
 
 
 def test_an_older_state_after_a_crash_does_not_let_an_event_replace_another():
     times = DistinctTimes()
-    times.crashes, times.epoch_after_crash = 1, 2
+    times.others.on_crash((2, 0))
     event = {"layout": LAYOUTS[0], "columns": (0,), "values": (1,), "kind": BatchKind.EVENT, "epoch": 2}
     times.separate("s", Batch(**event, received_ns=900, source_time_ns=5, recurrence=Recurrence.STATE))
     assert times.separate("s", Batch(**event, received_ns=901, source_time_ns=7)).source_time_ns != 7
