@@ -29,6 +29,7 @@ uplink:
   repeated records in any order, also from both gateways of a pair: {status: done, proof: [tests/uplink/postgres/test_postgres_duplicates.py]}
   a time that is corrected later makes no duplicate: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_record_whose_time_is_corrected_later_is_stored_once]}
   only a first batch searches the whole history for a corrected time: {status: done, proof: [tests/uplink/postgres/test_postgres_duplicates.py::test_only_a_first_batch_searches_all_history_for_other_times]}
+  the search for duplicates leaves out old partitions: {status: done, proof: [tests/uplink/postgres/test_postgres_partitions.py]}
   64-bit integers, NUL, quotes and SQL in texts: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_each_type_is_stored_exactly, tests/uplink/postgres/test_postgres_sink.py::test_names_stay_text]}
   a bad value is NULL with its quality: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_bad_value_is_null_and_each_quality_reads_as_elsewhere]}
   one row per scan in the user's table, exactly once: {status: done, proof: [tests/uplink/postgres/test_postgres_sink.py::test_a_wide_row_is_stored_once_in_a_table_without_a_key, tests/uplink/postgres/test_postgres_gateway.py::test_law_for_wide_rows_behind_pgbouncer]}
