@@ -140,7 +140,7 @@ stored documents:
     status: todo
     kind: defect
     risk: wrong
-    when: "A repeated document is delivered again if its original is not among the last 10,000 records or, after a restart, in the newest files of the journal."
+    when: "A repeated document is delivered again if its original is not among the last 10,000 records or, after a restart, in the newest files of the journal. It has the control ID or UID of its original."
     remedy: "Have the receiver ignore repeated control IDs or UIDs."
   a replay ends with the latest version, or says that it may not: {status: done, how: "the command or the log names the documents", proof: [tests/features/documents/resending/test_gate.py]}
   a replay to a receiver that ignores repeated control IDs:

@@ -19,11 +19,12 @@ a start on a failed disk:
   its lost connections end once the devices respond: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_lost_connection_of_a_read_only_run_ends_once_the_device_responds]}
   its data loss ends at receivers only with an acknowledgement: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_loss_of_a_read_only_run_ends_only_with_an_audited_acknowledgement]}
   the gateway lists that loss after the repair:
-    status: todo
-    kind: defect
+    status: exempt
     risk: lost
-    when: "Values that are lost during a run on a failed disk, with `on_failure: live_only`, are not listed as a loss after the repair."
-    remedy: "Look for the alarm `data lost` at the receivers, and in the log."
+    when: "With `on_failure: live_only`, values that are lost on a failed disk are listed only until the gateway stops, unless the state directory is writable by then. Receivers that got the alarm `data lost` keep it until it is acknowledged."
+    remedy: "Read the list of losses before you stop the gateway for the repair, or search its log."
+    why: "no byte on the disk differs from a gateway that was switched off for that time"
+    proof: [tests/runtime/test_failed_disk_losses.py]
   no value stays good on a full disk, as at run time: {status: done, proof: [tests/runtime/test_failed_disk.py::test_no_value_stays_good_on_a_full_disk]}
   the alarms of its recipients end, and a pair's system alarms: {status: done, proof: [tests/runtime/test_failed_disk_alarms.py::test_a_failing_recipient_of_a_read_only_run_ends_with_its_next_notification, tests/features/redundancy/test_pair_failed_disk.py::test_system_alarms_end_after_the_repair_unless_the_partner_has_them]}
   all its other alarms end too: {status: done, how: "through the list of active alarms", proof: [tests/features/alarms/test_receivers.py::test_the_list_ends_a_system_alarm_of_which_the_gateway_has_no_record]}
