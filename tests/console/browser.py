@@ -13,10 +13,14 @@ from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 
 TIMEOUT_S: Final = 30  # for each action or wait, on an idle machine
+_FEW_PROCESSES: Final = (  # saves a tenth of the CPU time
+    *("--in-process-gpu", "--disable-software-rasterizer"),
+    "--enable-features=NetworkServiceInProcess2,CDPScreenshotNewSurface",  # the second is Playwright's own
+)
 
 
 @contextmanager
-def running_chromium() -> Iterator[Any]:
+def running_chromium(*arguments: str) -> Iterator[Any]:
     """Run Debian's Chromium, headless. Its pages have a scaled timeout and, by default, no animations."""
     program = require("chromium")
     require("playwright")
@@ -24,7 +28,9 @@ def running_chromium() -> Iterator[Any]:
 
     with (
         sync_playwright() as playwright,
-        closing(playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)) as browser,
+        closing(
+            playwright.chromium.launch(executable_path=program, args=[*CHROMIUM_ARGUMENTS, *arguments])
+        ) as browser,
     ):
         browser.new_context = partial(_create_with_defaults, browser.new_context)
         browser.new_page = partial(_create_with_defaults, browser.new_page)
@@ -56,7 +62,7 @@ class SharedChromium:
         require("chromium")  # also checks the tier of the test
         if self._browser is None or not self._browser.is_connected():
             self.close()
-            self._browser = self._stack.enter_context(running_chromium())
+            self._browser = self._stack.enter_context(running_chromium(*_FEW_PROCESSES))
             self._loop = asyncio.get_running_loop()
         asyncio._set_running_loop(self._loop)
         try:

@@ -16,8 +16,11 @@ class ConsolePages:
         self._contexts: Final[list[Any]] = []
         self._errors: list[str] = []
 
-    def open(self, name: str = "", path: str = "", **options: Any) -> Any:
-        """Open a page as the user `name`. `options` are those of the context."""
+    def open(self, name: str = "", path: str | None = "", **options: Any) -> Any:
+        """Open a page as the user `name`. `options` are those of the context.
+
+        With the path None, the page stays blank, so that scripts and routes can be added first.
+        """
         url = self._console.url
         context = self._browser.new_context(base_url=url, **options)
         self._contexts.append(context)
@@ -27,7 +30,8 @@ class ConsolePages:
         page = context.new_page()
         page.on("pageerror", lambda error: self._errors.append(str(error)))
         page.on("request", self._on_request)
-        page.goto(path or "./")
+        if path is not None:
+            page.goto(path or "./")
         return page
 
     def check(self) -> None:

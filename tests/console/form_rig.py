@@ -70,7 +70,7 @@ def save(page, values=None):
     """Save the form, and fail with its errors if it stays open."""
     fill(page, values or {})
     page.click(f"{FORM} button.main")
-    page.wait_for_function(f"() => ({ERRORS})()")
+    page.wait_for_function(f"() => ({ERRORS})()", polling=50)  # by default, it draws 60 frames a second
     if page.is_visible(FORM):
         raise AssertionError(page.evaluate(ERRORS))
 

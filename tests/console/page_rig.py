@@ -26,10 +26,17 @@ RECORD_TEXTS: Final = """
 """
 
 
+def audit(page: Any) -> None:
+    """Fail if axe-core finds a violation. It is loaded once for each document."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(SCRIPT.read_text())
+    assert page.evaluate(FIND) == []
+
+
 def drawn(page: Any, *texts: str) -> Any:
     """Wait until the chart shows these texts, and return their vertical positions. Needs `RECORD_TEXTS`."""
     script = "(texts) => texts.every((text) => drawn.has(text)) && texts.map((text) => drawn.get(text))"
-    return page.wait_for_function(script, arg=texts).json_value()
+    return page.wait_for_function(script, arg=texts, polling=50).json_value()
 
 
 class Client:

@@ -67,7 +67,7 @@ def console(plant, tmp_path_factory):
 @pytest.fixture
 def open_trend(open_page):
     def open_as(user, path):
-        page = open_page(user, "you")
+        page = open_page(user, None)
         page.add_init_script(RECORD_TEXTS)
         page.goto(path)
         page.wait_for_selector("#trend:not([aria-busy]) canvas")

@@ -12,7 +12,7 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.console.console_process import start_site
 from tests.console.form_rig import save
-from tests.console.page_rig import FIND, SCRIPT
+from tests.console.page_rig import audit
 from tests.support.dead_port import dead_port
 from tests.support.peers import mosquitto, require
 from tests.support.timeouts import scaled_timeout
@@ -91,8 +91,7 @@ def check_accessibility(page):
     page.emulate_media(reduced_motion="reduce")
     page.wait_for_selector("#clock:has-text(':')")
     page.wait_for_selector("[aria-busy], :root[aria-disabled]", state="detached")
-    page.evaluate(SCRIPT.read_text())
-    assert page.evaluate(FIND, None) == []
+    audit(page)
 
 
 def await_cause(console, tag, cause):

@@ -22,7 +22,7 @@ def open_with_late_script(page, path, script):
 
 
 def test_controls_are_disabled_until_their_script_has_run(open_page):
-    page = open_page("erik", "you")
+    page = open_page("erik", None)
     release = open_with_late_script(page, "devices", "entry-form.js")
     button = page.get_by_role("button", name="Add device")
     assert button.is_disabled()
@@ -33,7 +33,7 @@ def test_controls_are_disabled_until_their_script_has_run(open_page):
 
 
 def test_a_click_opens_a_form_whose_script_arrives_later(open_page):
-    page, routes = open_page("erik", "you"), []
+    page, routes = open_page("erik", None), []
     page.route("**/entry-form.js", lambda route, _request: routes.append(route))
     page.goto("tags/oven/sp", wait_until="domcontentloaded")
     page.click("text=Edit alarm")
@@ -57,7 +57,7 @@ def test_a_form_is_not_submitted_without_its_script(open_page):
 
 
 def test_frames_can_be_shown_before_the_script_for_scans_arrives(open_page):
-    page = open_page("erik", "you")
+    page = open_page("erik", None)
     open_with_late_script(page, "links/plc", "discovery.js")
     page.click("#watch")
     assert page.inner_text("#watch") == "Stop"
@@ -65,7 +65,7 @@ def test_frames_can_be_shown_before_the_script_for_scans_arrives(open_page):
 
 @pytest.mark.parametrize("is_released", [True, False])
 def test_a_refresh_waits_briefly_for_a_pressed_button(open_page, is_released):
-    page = open_page("erik", "you")
+    page = open_page("erik", None)
     page.add_init_script("WebSocket = class { static OPEN = 1; };")  # no periodic refresh
     page.add_init_script("""
       const schedule = setTimeout;
