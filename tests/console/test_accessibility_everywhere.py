@@ -1,6 +1,6 @@
 """Every page and every dialog passes axe-core in both themes, and fits a phone.
 
-All pages share the colours of the dark theme, so most of them are checked in it only by `long` tests.
+The second tier has one page of each kind. The others are `long`; many are also checked by their own tests.
 """
 
 import re
@@ -39,7 +39,8 @@ VIOLATIONS = """async (rules) => {
 OVERFLOW = """() => [document.documentElement, ...document.querySelectorAll("dialog[open]")].some(
   (node) => node.scrollWidth > node.clientWidth)"""
 PATHS = [*(page.path for page in all_parts().pages), "/trends?tag=oven/sp"]
-DARK_PATHS = PATHS[::4]
+# a diagram, a table with forms, a chart with a command, a list, the editor and plain dialogs
+USUAL = {"/", "/devices", "/tags/{device}/{tag}", "/alarms", "/configuration", "/users"}
 OPENS_DIALOG = re.compile(r"…$|^Add (?!tags$)\w|^New dashboard$")
 OPENS_BROWSER_DIALOG = {"New file …", "Print …", "Restart gateway …"}
 
@@ -62,7 +63,6 @@ class Audit:
 
     def __init__(self, page):
         self.page, self.violations = page, []
-        self.checks_dark = True
 
     def open(self, path):
         self.page.goto(path or "./")
@@ -75,9 +75,8 @@ class Audit:
         page = self.page
         page.wait_for_function("() => !document.querySelector('[aria-busy]')")
         found = page.evaluate(VIOLATIONS, None)
-        if self.checks_dark:
-            page.emulate_media(color_scheme="dark")
-            found += [f"dark: {text}" for text in page.evaluate(VIOLATIONS, ["color-contrast"])]
+        page.emulate_media(color_scheme="dark")
+        found += [f"dark: {text}" for text in page.evaluate(VIOLATIONS, ["color-contrast"])]
         page.set_viewport_size(PHONE)
         page.evaluate("() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
         found += [f"phone: {text}" for text in page.evaluate(VIOLATIONS, ["scrollable-region-focusable"])]
@@ -123,14 +122,9 @@ def audit(pages, tab):
 
 
 @pytest.mark.parametrize(
-    ("path", "checks_dark"),
-    [
-        *((path, path in DARK_PATHS) for path in PATHS),
-        *(pytest.param(path, True, marks=pytest.mark.long) for path in PATHS if path not in DARK_PATHS),
-    ],
+    "path", [pytest.param(path, marks=() if path in USUAL else pytest.mark.long) for path in PATHS]
 )
-def test_page_and_its_dialogs(audit, console, path, checks_dark):
-    audit.checks_dark = checks_dark
+def test_page_and_its_dialogs(audit, console, path):
     vera = console.client("vera")
     [document] = until(lambda: vera("GET", "documents?limit=1").json["documents"], "a document")
     audit.open(path[1:].replace("{epoch}/{number}", document["id"]).format(**NAMES))

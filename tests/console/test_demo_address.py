@@ -27,6 +27,8 @@ main()
 """
 NAMES = {"link": "plc", "device": "boiler", "tag": "setpoint", "uplink": "local", "name": "Demo plant"}
 NOT_IN_DEMO = ("documents", "servers/", "system/applications")
+PATHS = [*(page.path[1:] for page in all_parts().pages), "trends?tag=boiler/setpoint"]
+USUAL = ["", "links/{link}", "tags/{device}/{tag}", "system", "trends?tag=boiler/setpoint"]
 SET = """async (value) => {
   const headers = { "X-CSRF-Token": document.body.dataset.csrf, "Content-Type": "application/json" };
   const command = { method: "POST", headers, body: JSON.stringify({ value }) };
@@ -77,14 +79,23 @@ def test_demo_url_opens_plant_and_allows_writing_set_point(chromium: Any, demo) 
 
 
 @pytest.mark.timeout(600)
-def test_no_button_causes_a_script_error_or_an_error_page(chromium: Any, demo) -> None:
+@pytest.mark.parametrize(
+    ("user", "paths", "presses_min"),
+    [
+        pytest.param("anna", USUAL, 40, id="some"),
+        pytest.param("alex", PATHS, 150, id="all", marks=pytest.mark.long),
+    ],
+)
+def test_no_button_causes_a_script_error_or_an_error_page(
+    chromium: Any, demo, user, paths, presses_min
+) -> None:
     address, state = demo
-    UserStore(state).add("anna", Role.ADMINISTRATOR, PASSWORD)
+    UserStore(state).add(user, Role.ADMINISTRATOR, PASSWORD)
     with chromium.new_context(base_url=address.partition("display#")[0]) as context:
         walk = ButtonWalk(context)
-        walk.log_in("anna", PASSWORD)
-        for path in (*(page.path[1:] for page in all_parts().pages), "trends?tag=boiler/setpoint"):
+        walk.log_in(user, PASSWORD)
+        for path in paths:
             if not path.startswith(NOT_IN_DEMO):
                 walk.press_all(path.format(**NAMES))
         assert not walk.errors, "\n".join(walk.errors)
-        assert len(walk.pressed) > 150, walk.pressed
+        assert len(walk.pressed) > presses_min, walk.pressed

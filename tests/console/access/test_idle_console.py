@@ -99,9 +99,10 @@ def test_a_login_and_the_status_outlast_the_process(start):
 
 
 @pytest.mark.integration
-def test_no_request_is_lost_around_the_end_of_a_process(start):
+@pytest.mark.parametrize("pauses_s", [(0.21, 0), pytest.param((0.19, 0.21, 0.25, 0), marks=pytest.mark.long)])
+def test_no_request_is_lost_around_the_end_of_a_process(start, pauses_s):
     site = start()
-    for pause_s in (0.19, 0.21, 0.25, 0):
+    for pause_s in pauses_s:
         assert send_request(site.url, "GET", "login").code == 200
         time.sleep(pause_s)
 

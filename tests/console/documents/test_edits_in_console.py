@@ -51,7 +51,7 @@ def test_preview_needs_the_permission_and_is_audited(console):
     assert (event["did"], event["by"], event["outcome"]) == ("show", "otto", "done")
 
 
-@pytest.mark.parametrize("width", [1280, 390])
+@pytest.mark.parametrize("width", [pytest.param(1280, marks=pytest.mark.long), 390])
 def test_page_shows_changes_side_by_side_and_the_reason_of_a_failure(open_page, width):
     require("axe-core")
     page = open_page("otto", "documents", bypass_csp=True, viewport={"width": width, "height": 900})
@@ -108,7 +108,7 @@ def test_route_form_preserves_adds_and_moves_steps(console, open_page):
             {"insert.segment": "ZPI|{PID-3}", "insert.after": "PID"},
             {"segment": "ZPI|{PID-3}", "after": "PID"},
         ),
-        ("join", {"join.field": "OBX-5"}, {"field": "OBX-5"}),
+        pytest.param("join", {"join.field": "OBX-5"}, {"field": "OBX-5"}, marks=pytest.mark.long),
         ("split", {}, "order"),
         ("time", {"time.0.key": "PID-7", "time.0.to": "iso"}, {"PID-7": {"to": "iso"}}),
     ],

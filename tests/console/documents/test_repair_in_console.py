@@ -85,7 +85,7 @@ def test_a_value_without_a_field_is_an_error(open_page):
     assert page.locator("#found a").count() == 0
 
 
-@pytest.mark.parametrize("width", NAMES)
+@pytest.mark.parametrize("width", [pytest.param(1280, marks=pytest.mark.long), 390])
 def test_operator_finds_corrects_and_resends_a_rejected_message(console, open_page, width):
     require("axe-core")
     page = open_page("otto", "documents", bypass_csp=True, viewport={"width": width, "height": 900})

@@ -127,7 +127,7 @@ def test_draft_survives_closed_tab_logout_and_manual_edit(
     assert oven.read_text() == by_hand
 
 
-@pytest.mark.parametrize("path", ["config", "config/draft"])
+@pytest.mark.parametrize("path", [pytest.param("config", marks=pytest.mark.long), "config/draft"])
 def test_draft_is_opened_after_gateway_was_unavailable_at_page_load(
     open_page: Callable[..., Any], console: Console, path: str
 ) -> None:

@@ -14,7 +14,7 @@ from tests.console.form_rig import (
     run_test,
     save,
 )
-from tests.console.page_rig import FIND, SCRIPT
+from tests.console.page_rig import audit
 from tests.drivers.modbus.sunspec_devices import inverter, serve
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
@@ -26,11 +26,6 @@ SEARCH = "#device-catalogue input"
 def host():
     with serve(inverter(MAKER)) as port:
         yield f"127.0.0.1:{port}"
-
-
-def audit(page):
-    page.evaluate(SCRIPT.read_text())
-    assert page.evaluate(FIND) == []
 
 
 def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, console, host):
@@ -111,6 +106,7 @@ def test_the_form_fills_in_the_habits_of_a_map_and_shows_its_notes(open_page, co
     assert drafted(console.client("erik"), "devices", "barn").get("unit") != 3
 
 
+@pytest.mark.long  # another of a map's habits
 def test_the_form_marks_a_new_inverter_as_sleeping(open_page, console, host):
     page = open_page("erik", "devices?add=device")
     choose_device(page, "use:solax-x3-mic")
@@ -120,6 +116,7 @@ def test_the_form_marks_a_new_inverter_as_sleeping(open_page, console, host):
     assert drafted(console.client("erik"), "devices", "carport")["sleeps"] is True
 
 
+@pytest.mark.long  # the next test also saves a ratio
 def test_the_form_has_the_ct_ratio(open_page, console, host):
     page = open_page("erik", "devices?add=device")
     choose_device(page, "use:chint-dtsu666-full")
@@ -135,7 +132,9 @@ def test_a_ratio_for_a_meter_that_can_apply_it_needs_consent(open_page, console,
     with pytest.raises(AssertionError, match="switch on “Multiply in the gateway”"):
         save(page)
     save(page, {"secondary": "true"})
-    assert drafted(console.client("erik"), "devices", "main")["secondary"] is True
+    device = drafted(console.client("erik"), "devices", "main")
+    assert device["secondary"] is True
+    assert device["ct_ratio"] == 40
 
 
 def test_the_search_finds_a_map_by_its_aliases(open_page):

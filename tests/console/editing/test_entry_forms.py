@@ -164,7 +164,14 @@ def test_the_controls_return_the_values_of_every_shipped_configuration(open_page
         assert (value, list(value)) == (written, list(written)), path
 
 
-def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
+@pytest.mark.parametrize(
+    "only",
+    [
+        pytest.param({"modbus", "bacnet", "mqtt", "memory"}, id="each kind of link"),
+        pytest.param(None, id="all", marks=pytest.mark.long),
+    ],
+)
+def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik, only):
     forms = {
         "modbus": {"link.transport": "rtu", "link.port": "/dev/gateway-test", "link.serial": "9600-8N1"},
         "iec104": {"link.host": "127.0.0.1:2"},
@@ -188,6 +195,8 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
     }
     page = open_page("erik", "you")
     for driver, values in forms.items():
+        if only and driver not in only:
+            continue
         open_form(page, kind="device")
         save(page, {"name": f"a-{driver}", "driver": driver, **values})
         assert drafted(erik, "devices", f"a-{driver}")["link"] == f"a-{driver}"
@@ -205,6 +214,7 @@ def test_a_device_of_every_protocol_is_added_with_its_link(open_page, erik):
     assert drafted(erik, "devices", "a-memory", "tags", "limit", "write") == {"queue": "every"}
 
 
+@pytest.mark.long  # the second tier adds a Modbus device with its serial line
 def test_an_iec_101_station_is_added_with_its_serial_line(open_page, erik):
     page = open_page("erik", "you")
     open_form(page, kind="device")
@@ -284,7 +294,8 @@ def test_the_proposed_rule_fits_the_kind_of_uplink(open_page, erik):
     assert (outcome, address in text) == ("failed", True), text
 
 
-def test_a_new_uplink_starts_as_mqtt_and_follows_the_scheme_of_its_url(open_page):
+@pytest.mark.parametrize("every", [3, pytest.param(1, marks=pytest.mark.long)])
+def test_a_new_uplink_starts_as_mqtt_and_follows_the_scheme_of_its_url(open_page, every):
     page = open_page("erik", "connections?add=uplink")
     kind, url = control(page, "kind"), control(page, "url")
     assert kind.input_value() == "mqtt"
@@ -296,7 +307,7 @@ def test_a_new_uplink_starts_as_mqtt_and_follows_the_scheme_of_its_url(open_page
         ("mqtt", "ftp", "mqtt"),
         ("mqtt", "mariadb", "mysql"),
         ("mqtt", "postgresql", "postgres"),
-    ):
+    )[::every]:
         fill(page, {"kind": selected, "url": ""})
         page.keyboard.type(f"{scheme}://127.0.0.1")  # the field must keep the focus and the cursor
         assert (kind.input_value(), url.input_value()) == (expected, f"{scheme}://127.0.0.1")
@@ -549,9 +560,11 @@ def test_an_operator_sees_devices_but_no_forms(open_page, console):
         assert console.client("otto")("GET", route).code == 403
 
 
-def test_every_form_renders_on_a_phone_and_is_accessible(open_page, erik):
+@pytest.mark.parametrize("every", [6, pytest.param(1, marks=pytest.mark.long)])
+def test_every_form_renders_on_a_phone_and_is_accessible(open_page, erik, every):
+    """One in `every` drivers or kinds is chosen in each form."""
     require("axe-core")
-    page = open_page("erik", "you", bypass_csp=True, viewport={"width": 390, "height": 800})
+    page = open_page("erik", None, bypass_csp=True, viewport={"width": 390, "height": 800})
     page.context.add_init_script(path=SCRIPT)
     for path in ("devices", "devices/oven", "connections"):
         page.goto(path)
@@ -561,7 +574,7 @@ def test_every_form_renders_on_a_phone_and_is_accessible(open_page, erik):
     for request in (*({"kind": kind} for kind in kinds), {"path": ["devices", "oven", "tags", "odd"]}):
         open_form(page, **request)
         menu = page.locator(f"{FORM} select:is([name=driver], [name=kind])")
-        for index in reversed(range(menu.locator("option").count() or 1)):
+        for index in reversed(range(0, menu.locator("option").count() or 1, every)):
             if menu.count():
                 menu.select_option(index=index)
             page.evaluate(OPEN_ALL)

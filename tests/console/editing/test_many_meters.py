@@ -21,7 +21,7 @@ from tests.console.form_rig import (
     run_test,
     save,
 )
-from tests.console.page_rig import FIND, SCRIPT
+from tests.console.page_rig import audit
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
 from tests.system.plant import CountingUnits
 from tests.system.process import no_tracebacks
@@ -63,9 +63,10 @@ def erik(console):
     client("DELETE", "config/draft")
 
 
-def audit(page):
-    page.evaluate(SCRIPT.read_text())
-    assert page.evaluate(FIND) == []
+@pytest.fixture(params=["plain", pytest.param("with axe-core", marks=pytest.mark.long)])
+def long_audit(request):
+    """Audits a page only in a `long` repetition of the test. Other tests audit such pages and dialogs."""
+    return (lambda _page: None) if request.param == "plain" else audit
 
 
 def test_the_scan_rate_of_twenty_meters_in_three_screens(open_page, erik):
@@ -107,23 +108,23 @@ def test_devices_get_a_link_and_a_map_and_are_disabled_together(open_page, erik)
     assert drafted(erik, "devices", "meter-02", "enabled") is False
 
 
-def test_a_wrong_map_is_noticed_by_test(open_page):
+def test_a_wrong_map_is_noticed_by_test(open_page, long_audit):
     floats = [231.5] * 3 + [4.2] * 3 + [950.0] * 9 + [0.98] * 17 + [50.0] * 168
     inputs = list(struct.unpack(">400H", struct.pack(">200f", *floats)))
     with pymodbus_server(unit=1, bits=[[False], [False]], words=[{19000: [0, 2315] * 100}, inputs]) as port:
         page = open_page("erik", "devices?add=device")
         page.wait_for_selector("#device-catalogue input")
-        audit(page)
+        long_audit(page)
         choose_device(page, "use:janitza-umg96rm-full")
         fill(page, {"name": "feed", "link.host": f"127.0.0.1:{port}", "link.timeout": "10s"})
         outcome, text = run_test(page)
         assert (outcome, "too small for a measurement" in text) == ("failed", True), text
-        audit(page)
+        long_audit(page)
         fill(page, {"use": "eastron-sdm630"})
         outcome, text = run_test(page)
         assert (outcome, "231.5 V" in text) == ("passed", True), text
         assert "energy-import" in text
-        audit(page)
+        long_audit(page)
 
 
 def test_empty_registers_do_not_pass_because_of_a_temperature_offset(open_page):
@@ -154,7 +155,7 @@ def test_a_map_in_use_is_still_found_by_its_title(open_page, erik):
     assert page.is_visible("[data-choice='use:deye-hybrid-3p-full']")
 
 
-def test_a_rate_is_proposed_for_a_slow_line(open_page, erik, tmp_path):
+def test_a_rate_is_proposed_for_a_slow_line(open_page, erik, tmp_path, long_audit):
     page = open_page("erik", "devices?add=device")
     choose_device(page, "use:eastron-sdm630")
     line = {"link.transport": "rtu", "link.port": str(tmp_path / "tty"), "link.serial": "9600-8N1"}
@@ -167,7 +168,7 @@ def test_a_rate_is_proposed_for_a_slow_line(open_page, erik, tmp_path):
     page.click("[data-action=duplicate]")
     page.fill("#copy-count", "19")
     page.wait_for_selector("#scan-advice :text('697 % busy')")
-    audit(page)
+    long_audit(page)
     page.click("#scan-advice button")
     page.click("#copy-dialog button.main")
     page.wait_for_url("**/devices")
@@ -175,21 +176,21 @@ def test_a_rate_is_proposed_for_a_slow_line(open_page, erik, tmp_path):
     assert drafted(erik, "devices", "sdm-01", "defaults") is None
 
 
-def test_a_device_at_a_known_address_is_offered_its_link(open_page, erik):
+def test_a_device_at_a_known_address_is_offered_its_link(open_page, erik, long_audit):
     value = {"host": "127.0.0.1:502", "unit": 1, "use": "meter", "enabled": False}
     erik("POST", "config/edits", {"operations": [{"op": "add", "path": ["devices", "own"], "value": value}]})
     for link, host in {"plc": drafted(erik, "links", "plc")["host"], "own": "127.0.0.1"}.items():
         page = open_page("erik", "devices?add=device")
         choose_device(page, "use:eastron-sdm120")
         fill(page, {"name": f"on-{link}", "link.host": host, "unit": "99"})
-        audit(page)
+        long_audit(page)
         page.click("#link-offer button")
         save(page)
         assert drafted(erik, "devices", f"on-{link}", "link") == link
     assert drafted(erik, "devices", "own") == {"link": "own", "unit": 1, "use": "meter", "enabled": False}
 
 
-def test_copies_get_their_own_descriptions(open_page, erik):
+def test_copies_get_their_own_descriptions(open_page, erik, long_audit):
     page = open_page("erik", "devices/meter-01")
     page.click("#device-actions summary")
     page.click("[data-action=duplicate]")
@@ -197,7 +198,7 @@ def test_copies_get_their_own_descriptions(open_page, erik):
     page.fill("[name='device.unit']", "50")
     page.fill("#copy-descriptions", "Florist <b>")
     page.wait_for_selector("#copy-preview td:text-is('Florist <b>')")
-    audit(page)
+    long_audit(page)
     page.click("#copy-dialog button.main")
     page.wait_for_url("**/devices")
     names = ("meter-01", "meter-21", "meter-22")
@@ -208,23 +209,23 @@ def test_copies_get_their_own_descriptions(open_page, erik):
     ]
 
 
-def test_a_form_of_a_template_with_a_map_changes_all_its_meters(open_page, erik):
+def test_a_form_of_a_template_with_a_map_changes_all_its_meters(open_page, erik, long_audit):
     operations = [{"op": "set", "path": ["templates", "meter"], "value": {"use": "eastron-sdm72-v2"}}]
     assert erik("POST", "config/edits", {"operations": operations}).code == 200
     page = open_page("erik", "templates?name=meter")
     page.click("tr:has(th:text-is('current-l2')) button:has-text('Alarm')")
     save(page, {"high": "63"})
     page.wait_for_selector("tr:has-text('current-l2') .badge:text-is('alarm')")
-    audit(page)
+    long_audit(page)
     page.goto("devices/meter-07")
     page.wait_for_selector("tr:has-text('current-l2') .badge:text-is('alarm')")
 
 
-def test_the_form_of_a_device_has_its_host(open_page, erik):
+def test_the_form_of_a_device_has_its_host(open_page, erik, long_audit):
     page, link = open_page("erik", "devices/meter-01"), drafted(erik, "links", "plc")
     assert f"{link['host']}, unit ID 11" in page.inner_text("#device-state")
     open_form(page, path=["devices", "meter-01"])
-    audit(page)
+    long_audit(page)
     save(page, {"link.host": "127.0.0.1:9", "description": "Shop"})
     assert drafted(erik, "links", "plc") == {**link, "host": "127.0.0.1:9"}
     assert drafted(erik, "devices", "meter-01", "description") == "Shop"
@@ -235,13 +236,13 @@ def test_the_form_of_a_device_has_its_host(open_page, erik):
     assert drafted(erik, "devices", "own", "host") == "127.0.0.1:8"
 
 
-def test_a_viewer_sees_unit_ids_and_an_example_message(open_page):
+def test_a_viewer_sees_unit_ids_and_an_example_message(open_page, long_audit):
     page = open_page("vera", "devices?find=bakery")
     assert "unit ID 11" in page.inner_text("#devices tbody")
     page.goto("uplinks/cloud")
     topic, payload = page.locator("#example-message code").all_inner_texts()
     assert (topic, '"power"' in payload) == ("hall/meter-20", True)
-    audit(page)
+    long_audit(page)
 
 
 def test_errors_suggest_a_name_and_the_address_step(open_page):

@@ -29,7 +29,7 @@ def console(plant, tmp_path_factory):
 @pytest.fixture
 def open_chart(open_page):
     def open_as(user, path):
-        page = open_page(user, "you")
+        page = open_page(user, None)
         page.add_init_script(RECORD_TEXTS)
         page.goto(path)
         return page
@@ -65,6 +65,7 @@ def test_a_limit_is_added_and_changed_in_a_form(open_chart):
     assert page.inner_text("#tag-alarms .notified").strip() == "Notifies shift (webhook)."
 
 
+@pytest.mark.long  # like test_forms_keep_the_settings_of_a_long_form
 def test_a_limit_with_its_own_priority_survives_an_edit(open_chart):
     page = open_chart("erik", "tags/oven/sp")
     page.click("text=Edit alarm")

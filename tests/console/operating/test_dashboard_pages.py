@@ -396,7 +396,9 @@ def test_a_wall_display_is_read_only_and_needs_no_attention(open_page, console):
     assert wall.locator(".widget").count() == 0
 
 
-@pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 390)])
+@pytest.mark.parametrize(
+    ("scheme", "width"), [pytest.param("light", 1280, marks=pytest.mark.long), ("dark", 390)]
+)
 def test_dashboards_are_accessible_and_fit_the_screen(open_page, console, scheme, width):
     require("axe-core")
     path = create(console, scheme, *EVERY_KIND, {"kind": "value", "tags": ["oven/gone"]})

@@ -128,6 +128,7 @@ def test_clock_set_back_is_reported_and_page_stays_live(open_page: Callable[...,
     page.wait_for_selector("body:not(.not-live)")
 
 
+@pytest.mark.long  # the second tier has nine tabs behind nginx
 def test_nine_tabs_are_live(open_page: Callable[..., Any]) -> None:
     first = open_page("vera", "tags")
     pages = [first, *(first.context.new_page() for _ in range(8))]
