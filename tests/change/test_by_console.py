@@ -160,7 +160,7 @@ def test_startup_only_key_is_applied_by_an_announced_restart(running: Running) -
     assert gateway.wait() == 78
 
 
-@pytest.mark.parametrize("section", ["journal", "http"])
+@pytest.mark.parametrize("section", [pytest.param("journal", marks=pytest.mark.long), "http"])
 def test_failed_start_rolls_back_and_raises_an_alarm(running: Running, section: str) -> None:
     gateway, api = running.gateway, running.console.client("erik")
     file = gateway.config_dir / "gateway.yaml"

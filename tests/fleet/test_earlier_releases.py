@@ -19,6 +19,7 @@ from script.releases import PREVIOUS_RELEASE, Release
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 from tests.fleet.process_rig import Rig
 from tests.support.release import STEP, release_prefix, unpack_release
+from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 from tests.system.conftest import background, make_gateway  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until
@@ -181,9 +182,7 @@ def test_records_reports_and_orders_pass_through_an_earlier_server(release):
     assert fleet.check_in(report).go_back == (1,)
 
 
-@pytest.mark.parametrize(
-    "earlier", ["server", "repository-agent-installer", pytest.param("installer", marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("earlier", sample(["repository-agent-installer", "server", "installer"], every=3))
 def test_update_and_rollback_with_parts_of_an_earlier_release(tmp_path, make_gateway, release, earlier):  # noqa: F811
     with ExitStack() as stack:
         repository, server, agent, installer = (

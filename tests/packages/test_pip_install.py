@@ -61,15 +61,24 @@ class Environment:
         return done.stdout + done.stderr
 
 
-def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python_files, tmp_path):
+@pytest.mark.parametrize("follows_advice", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_wheel_runs_the_demo_and_suggests_extras_for_the_plant(python_files, tmp_path, follows_advice):
     environment = Environment(tmp_path)
     environment.install(str(only_match(python_files, "*.whl")))
     run_demo(environment.gateway)
     error_output = environment.gateway("demo", "plant", code=1)
     advice = re.search(r": pip (--python .+)", error_output)
     assert advice, error_output
-    environment.pip(*shlex.split(advice[1]))
-    run_plant_demo(environment.gateway)
+    if follows_advice:
+        environment.pip(*shlex.split(advice[1]))
+        run_plant_demo(environment.gateway)
+
+
+def test_the_wheel_has_all_files_of_the_plant(python_files):
+    files = {f"gateway/share/{path.relative_to(ROOT)}" for path in ROOT.glob("configs/plant/**/*.yaml")}
+    assert files
+    with zipfile.ZipFile(only_match(python_files, "*.whl")) as wheel:
+        assert files <= set(wheel.namelist())
 
 
 def test_the_wheel_has_the_built_manual(python_files):
@@ -101,9 +110,13 @@ def test_sdist_runs_both_demos(python_files, tmp_path):
     run_plant_demo(environment.gateway)
 
 
-def test_install_from_git_creates_and_checks_a_site(tmp_path):
+@pytest.mark.parametrize(
+    "url",  # a new clone must build the manual again
+    [pytest.param(ROOT.as_uri(), id="checkout"), pytest.param(GIT_URL, id="git", marks=pytest.mark.long)],
+)
+def test_install_from_the_source_creates_and_checks_a_site(tmp_path, url):
     environment = Environment(tmp_path)
-    environment.install_with_test_libraries(f"edge-gateway @ {GIT_URL}")
+    environment.install_with_test_libraries(f"edge-gateway @ {url}")
     assert f"Manual: {tmp_path}" in environment.gateway("--help")
     assert only_match(tmp_path, "venv/lib/*/site-packages/gateway/share/manual/index.html")
     environment.gateway("init", "site")

@@ -64,6 +64,7 @@ def test_successful_run_exits_with_0_and_a_summary(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [], "a good run leaves nothing behind"
 
 
+@pytest.mark.long  # test_pip_install.py runs the demo with this broker
 def test_demo_works_with_the_embedded_broker() -> None:
     pytest.importorskip("iotcore")
     code, text = run_demo("", for_s=3.0, broker=BrokerKind.EMBEDDED)

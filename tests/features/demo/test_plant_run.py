@@ -8,12 +8,14 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from gateway.features.demo.ports import demo_config
+from tests.cli.container.rig import descendants
 from tests.support.slow_machine import pause_and_resume
 from tests.support.timeouts import Deadline
 from tests.system.waiting import until
@@ -41,20 +43,28 @@ def correct_count(output: str, title: str) -> int:
     return int(match[1].replace(",", ""))
 
 
+def check_clean_end(folder: Path, plant: subprocess.Popen[bytes], processes: set[int]) -> str:
+    """Check that the demo has succeeded and left no file or process. Return its output."""
+    output = (folder / "output").read_text()
+    print(output)
+    assert plant.returncode == 0
+    assert list((folder / "tmp").iterdir()) == []
+    assert processes
+    until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in processes), "the end of its processes")
+    return output
+
+
+@pytest.mark.long  # the test of the history checks the same at full speed
 def test_plant_runs_with_a_quarter_of_the_cpu_and_cleans_up(tmp_path: Path) -> None:
     """All of its processes are suspended for three quarters of the time."""
     seen, limit = set(), Deadline(200)
     with start_command(tmp_path, *COMMAND, "--for", "60s") as plant:
         while plant.poll() is None and not limit.has_expired():
             seen.update(pause_and_resume(plant.pid))
-    output = (tmp_path / "output").read_text()
-    print(output)
-    assert plant.returncode == 0
+    output = check_clean_end(tmp_path, plant, seen)
     assert correct_count(output, "values") > 600, "of about 2,200 that the devices make in a minute"
     assert correct_count(output, "documents") > 50
     assert correct_count(output, "bridged") > 5
-    assert list((tmp_path / "tmp").iterdir()) == []
-    until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in seen), "the end of its processes")
 
 
 def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None:
@@ -80,10 +90,15 @@ def test_values_that_only_the_history_records_again_are_not_missing(tmp_path: Pa
     text, count = re.subn(r"keep: 1d, keep_aggregates: \w+", "keep: 1m", file.read_text())
     assert count == 1
     file.write_text(text)
-    program = "import sys, pathlib, gateway.features.demo.whole_plant.run as run; "
-    program += "sys.exit(run.run_whole_plant(40, config=pathlib.Path(sys.argv[1])))"
-    with start_command(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
-        assert plant.wait() == 0, (tmp_path / "output").read_text()
+    program = "import pathlib, gateway.cli.main as cli, gateway.features.demo.whole_plant.run as run; "
+    program += f"run.demo_config = lambda _: pathlib.Path({str(file.parent)!r}); cli.main()"
+    seen = set()
+    with start_command(tmp_path, sys.executable, "-c", program, *COMMAND[3:], "--for", "40s") as plant:
+        while plant.poll() is None:
+            seen.update(descendants(plant.pid))
+            time.sleep(1)
+    output = check_clean_end(tmp_path, plant, seen)
+    assert all(correct_count(output, title) for title in ("values", "documents", "bridged"))
 
 
 def test_the_plant_loses_no_events_at_its_start_and_a_held_queue_is_no_failure(tmp_path: Path) -> None:

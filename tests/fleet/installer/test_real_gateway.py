@@ -293,6 +293,7 @@ class Supervisor(threading.Thread):
 
 
 @pytest.mark.usefixtures("system_python")
+@pytest.mark.long  # joins what test_kinds, test_launcher and test_releases show
 def test_working_release_is_kept_and_crashing_release_is_rolled_back(
     site: JoinedSite, tmp_path: Path
 ) -> None:

@@ -19,18 +19,17 @@ from tests.system.documents.document_rig import PATIENT, command, count_delivere
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
-KILLS = 4
-
 
 @pytest.mark.kills
 @pytest.mark.never_repeated
+@pytest.mark.parametrize("kills", [2, pytest.param(4, marks=pytest.mark.long)])
 def test_each_file_arrives_once_at_both_destinations_despite_kills(
-    tmp_path: Path, make_gateway: Callable[..., Gateway]
+    tmp_path: Path, make_gateway: Callable[..., Gateway], kills: int
 ) -> None:
     gateway = make_gateway(site(tmp_path))
     chance = random.Random(5)
     sent: list[bytes] = []
-    for _ in range(KILLS):
+    for _ in range(kills):
         for number in range(len(sent), len(sent) + 30):
             sent.append(message("ORM^O01", number, 5_000_000 if number % 17 == 3 else chance.randrange(500)))
             drop(tmp_path / "in", f"{number}.hl7", sent[-1])

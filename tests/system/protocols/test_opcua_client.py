@@ -94,6 +94,7 @@ def ramp_in(state: Path) -> list[tuple[float, BatchCause]]:
 
 
 @pytest.mark.never_repeated
+@pytest.mark.long  # repeats test_interrupted_backfill_resumes_after_restart with real processes
 def test_history_backfill_completes_despite_a_kill(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
