@@ -34,15 +34,17 @@ def conflicts(state: Path | None, *, as_json: bool) -> None:
 
 
 @click.command(short_help="Resolve a conflict by choosing one site's value.")
-@click.argument("key")
+@click.argument("keys", metavar="KEY...", nargs=-1, required=True)
 @click.argument("site")
 @_STATE
-def resolve(key: str, site: str, state: Path | None) -> None:
-    """Use SITE's value of KEY, and of the keys that were written together with it, at all sites.
+def resolve(keys: tuple[str, ...], site: str, state: Path | None) -> None:
+    """Use SITE's value of each KEY at all sites.
 
-    That site must be reachable. The audit log records who decided.
+    Keys that were written together are decided together, so name all of them. The audit log records who
+    decided.
     """
-    echo(resolve_conflict(key, site, state))
+    for line in resolve_conflicts(keys, site, state):
+        echo(line)
 
 
 COMMANDS: Final = (conflicts, resolve)
@@ -97,20 +99,30 @@ def _format_value(choice: Choice) -> str:
     return text if len(text) <= VALUE_CHARACTERS else f"{text[: VALUE_CHARACTERS - 1]}…"
 
 
-def resolve_conflict(key: str, site: str, state: Path | None) -> str:
-    """Resolve a conflict in favour of a site, and return a message. Raises `GatewayError`."""
+def resolve_conflicts(keys: tuple[str, ...], site: str, state: Path | None) -> Iterator[str]:
+    """Resolve conflicts in favour of a site, and yield a line for each key. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import request_sites
     from gateway.cluster.storage.api.conflicts import Conflict, Decision
     from gateway.terminal.access_audit import audited
     from gateway.terminal.http_client import default_state_dir
 
-    def values_of_site() -> dict[str, str]:
+    def list_conflicts() -> dict[str, Conflict]:
         listed = msgspec.json.decode(request_sites("GET", PATH, state), type=tuple[Conflict, ...])
-        return {item.key: _format_value(own) for item in listed for own in item.choices if own.site == site}
+        return {conflict.key: conflict for conflict in listed if conflict.choices}
 
-    before = values_of_site()
-    with audited(state or default_state_dir(), "resolve-conflict", f"{key}: {site}"):
-        request_sites("POST", PATH, state, Decision(key, site))
-    others = sorted(before.keys() - values_of_site().keys() - {key})
-    lines = [f"{name} was written together with it, and is now: {before[name]}" for name in others]
-    return "\n".join([f"{key}: the value of {site} now applies to all sites", *lines])
+    undecided, before = list(dict.fromkeys(keys)), list_conflicts()
+    while undecided:
+        key = undecided.pop(0)
+        with audited(
+            state or default_state_dir(), "resolve-conflict", f"{', '.join([key, *undecided])}: {site}"
+        ):
+            request_sites("POST", PATH, state, Decision(key, site, tuple(undecided)))
+        yield f"{key}: the value of {site} now applies to all sites"
+        after = list_conflicts()
+        is_shown = key in before and before[key].shown == site  # then the other keys keep their values too
+        for other in [before[name] for name in undecided if name in before and name not in after]:
+            undecided.remove(other.key)
+            for choice in other.choices:
+                if choice.site == (other.shown if is_shown else site):
+                    yield f"{other.key} was written together with it, and is now: {_format_value(choice)}"
+        before = after

@@ -20,7 +20,7 @@ from gateway.aio.control_socket import SOCKET
 from gateway.aio.http.blocking import HttpError, StreamedResponse
 from gateway.aio.transport.exchange import ResponseTooLargeError
 from gateway.api.request import ErrorBody
-from gateway.cluster.api import FILES, Applied, decode_text
+from gateway.cluster.api import FILES, PAUSED_COPY, Applied, decode_text
 from gateway.cluster.cli.objects import copy_content, read_piece
 from gateway.cluster.cli.store import ProgramsKeyError, format_result, get_key, put_key
 from gateway.cluster.storage.api.object_requests import ContentPiece, ContentRequest
@@ -32,7 +32,7 @@ from gateway.disk.atomic_file import UNFINISHED
 from gateway.disk.durable import replacing
 from gateway.terminal.control_client import ControlRequestError, NoGatewayError
 from gateway.terminal.http_client import SocketConnection, default_state_dir
-from gateway.terminal.text import write_out
+from gateway.terminal.text import echo, write_out
 
 CHUNK_BYTES: Final = 1 << 18
 RESPONSE_TIMEOUT_S: Final = 3600.0  # long, because the gateway itself aborts stalled transfers
@@ -103,7 +103,7 @@ def _source_of(key: str, state: Path | None) -> Callable[[BinaryIO, Path | None]
     try:
         value = get_key(key, state)  # fetches a missing key, and warns of an old copy
     except ProgramsKeyError as error:
-        return partial(copy_content, key, _from_platform(key, str(error), state))
+        return partial(copy_content, key, _from_programs_store(key, str(error), state))
     if is_object_line(value.encode()):
         return partial(copy_content, key, _from_platform(key, f"{key} is an object", state))
     return partial(_copy, key)
@@ -116,7 +116,7 @@ def show_value(key: str, state: Path | None) -> None:
     except ProgramsKeyError as error:
         if not error.has_moved:
             raise
-        piece = _from_platform(key, str(error), state)
+        piece = _from_programs_store(key, str(error), state)
         if piece.sha256:
             write_out(object_line(Manifest(piece.size_bytes, piece.sha256, b""), piece.content_type).decode())
         else:
@@ -126,6 +126,13 @@ def show_value(key: str, state: Path | None) -> None:
         show_file(key, value, state)
     else:
         write_out(value)
+
+
+def _from_programs_store(key: str, reason: str, state: Path | None) -> ContentPiece:
+    piece = _from_platform(key, reason, state)
+    if piece.may_be_stale:
+        echo(PAUSED_COPY, err=True)
+    return piece
 
 
 def _from_platform(key: str, reason: str, state: Path | None) -> ContentPiece:

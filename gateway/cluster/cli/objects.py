@@ -9,6 +9,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from gateway.cluster.api import PAUSED_COPY
 from gateway.cluster.cli.storage_requests import request_storage
 from gateway.cluster.storage.api.object_requests import (
     LIST_PATH,
@@ -48,6 +49,8 @@ def _objects(prefix: str, state: Path | None) -> Iterator[ListedObject]:
         request = ObjectListRequest(prefix=prefix, start=start)
         body = request_storage("POST", LIST_PATH, state, request, missing=_NO_PLATFORM)
         page = msgspec.json.decode(body, type=ObjectPage)
+        if page.may_be_stale and not start:
+            echo(f"{PAUSED_COPY} or lack keys", err=True)
         yield from page.objects
         if not (start := page.resume):
             return

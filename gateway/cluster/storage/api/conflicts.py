@@ -48,3 +48,4 @@ class Decision(msgspec.Struct, frozen=True):
 
     key: str
     site: str
+    together: tuple[str, ...] = ()  # keys that may be decided too, because they were written with `key`

@@ -34,6 +34,7 @@ class ObjectPage(msgspec.Struct, frozen=True, kw_only=True):
 
     objects: tuple[ListedObject, ...]
     resume: bytes = b""
+    may_be_stale: bool = False
 
 
 class ContentRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,3 +53,4 @@ class ContentPiece(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
     sha256: bytes = b""  # of the whole object; empty for a value
     content_type: str = ""
+    may_be_stale: bool = False

@@ -178,6 +178,10 @@ class ObjectService:
                 async for data in self._content(item, details, request.offset, end):
                     yield messages.DownloadResponse(data=data)
 
+    def may_be_stale(self, first: bytes, end: bytes) -> bool:
+        """Return whether a paused or restored copy has keys in this range."""
+        return self._evicted is not None and bool(self._evicted.paused.rules().covering(first, end))
+
     async def _restore_if_evicted(self, key: bytes) -> None:
         if self._evicted is not None:
             await self._evicted.ensure_range(key)

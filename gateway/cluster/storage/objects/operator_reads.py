@@ -35,7 +35,9 @@ async def handle_read(request: WireRequest, copy: StoreCopy, service: ObjectServ
     """Handle a request for `LIST_PATH` or `READ_PATH`."""
     try:
         if request.path == LIST_PATH:
-            result: object = await _list(msgspec.json.decode(request.body, type=ObjectListRequest), copy)
+            result: object = await _list(
+                msgspec.json.decode(request.body, type=ObjectListRequest), copy, service
+            )
         else:
             result = await _read(msgspec.json.decode(request.body, type=ContentRequest), service)
     except DECODE_ERRORS as error:
@@ -49,7 +51,7 @@ async def handle_read(request: WireRequest, copy: StoreCopy, service: ObjectServ
     return Reply(request.number, 200, msgspec.json.encode(result))
 
 
-async def _list(request: ObjectListRequest, copy: StoreCopy) -> ObjectPage:
+async def _list(request: ObjectListRequest, copy: StoreCopy, service: ObjectService) -> ObjectPage:
     await copy.catch_up()
     prefix = request.prefix.encode()
     first = max(prefix_start(prefix), request.start, b"\x01")  # no internal keys
@@ -67,7 +69,11 @@ async def _list(request: ObjectListRequest, copy: StoreCopy) -> ObjectPage:
         for key, item in items[:SCANNED_KEYS]
         if is_object_line(item.value) and (details := copy.details(key, item)) and details.manifest
     ]
-    return ObjectPage(objects=tuple(objects), resume=items[-1][0] if len(items) > SCANNED_KEYS else b"")
+    return ObjectPage(
+        objects=tuple(objects),
+        resume=items[-1][0] if len(items) > SCANNED_KEYS else b"",
+        may_be_stale=service.may_be_stale(first, end_of(prefix)),
+    )
 
 
 async def _read(request: ContentRequest, service: ObjectService) -> ContentPiece:
@@ -84,4 +90,5 @@ async def _read(request: ContentRequest, service: ObjectService) -> ContentPiece
         size_bytes=entry.object.size if entry.HasField("object") else len(data),
         sha256=entry.object.sha256,
         content_type=entry.content_type,
+        may_be_stale=entry.may_be_stale,
     )

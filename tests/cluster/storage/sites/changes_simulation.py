@@ -366,14 +366,16 @@ class ChangesSimulation:
     async def decide(self):
         for site in self.plant.sites.values():
             handler = site.parts[0].operator_handlers["conflicts"]
-            for conflict in json.loads((await handler("GET", b"", "test")).body):
+            conflicts = json.loads((await handler("GET", b"", "test")).body)
+            keys = [conflict["key"] for conflict in conflicts]
+            for conflict in conflicts:
                 choices = conflict["choices"] or [
                     choice for field in conflict["fields"] for choice in (field["winner"], *field["losers"])
                 ]
                 if not choices:
                     raise Violation(f"{site.local_site} has a stuck key: {conflict}")
                 choice = self.chance.choice(choices)["site"]
-                body = json.dumps({"key": conflict["key"], "site": choice}).encode()
+                body = json.dumps({"key": conflict["key"], "site": choice, "together": keys}).encode()
                 response = await handler("POST", body, "test")
                 self.record_event("decided", conflict["key"], choice, response.fault)
             await asyncio.sleep(30)

@@ -357,12 +357,14 @@ class CombinationSimulation:
                     await management_request(site, "promises", {"name": promise["name"], "do": "drop"})
         for site in self.plant.sites.values():
             is_decided = False
-            for conflict in await management_request(site, "conflicts") or ():
+            conflicts = await management_request(site, "conflicts") or ()
+            together = {"together": [conflict["key"] for conflict in conflicts]}
+            for conflict in conflicts:
                 if not conflict["choices"]:
                     continue
                 chosen = self.chance.choice(conflict["choices"])
                 choice = {"key": conflict["key"], "site": chosen["site"]}
-                if await management_request(site, "conflicts", choice) is not None:
+                if await management_request(site, "conflicts", choice | together) is not None:
                     self._record_event(f"{site.local_site} resolves {choice}")
                     key, listed = conflict["key"].encode(), tuple(map(_value_of, conflict["choices"]))
                     self.recorder.history.resolved.add(key)

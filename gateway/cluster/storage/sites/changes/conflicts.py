@@ -4,7 +4,8 @@ resolves them.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import shlex
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime
 from typing import ClassVar, Final
 
@@ -40,6 +41,7 @@ class PreferYours(SiteRequest, frozen=True, array_like=True):
     answer: ClassVar = Preferred
     key: bytes
     origin: str  # of the chosen change
+    named: tuple[str, ...] = ()  # as `Decision.together`
 
 
 class Conflicts:
@@ -79,8 +81,11 @@ class Conflicts:
             views[lost.key] = msgspec.structs.replace(view, fields=(*view.fields, _field_view(lost)))
         return [views[key] for key in sorted(views)]
 
-    async def decide(self, key: bytes, site: str) -> None:
-        """Resolve a conflict in favour of a site's value. Raises `GatewayError`."""
+    async def decide(self, key: bytes, site: str, named: tuple[str, ...]) -> None:
+        """Resolve a conflict in favour of a site's value. Raises `GatewayError`.
+
+        The keys that were written together with it are decided too, so all of them must be `named`.
+        """
         entry = self._keeper.table.get(key)
         if entry is None or not entry.record.version.is_in_conflict:
             if any(lost.key == key for lost in self._stream.lost_fields()):
@@ -96,11 +101,11 @@ class Conflicts:
             )
         origin = choices[site].site
         self._check_keep(key, entry, origin)
-        if await self._resolve_locally(key, origin):
+        if await self._resolve_locally(key, origin, named):
             return
         if site_of(origin) == self._lines.local_site:
             raise self._missing_value(key)
-        await self._resolve_remotely(key, origin)
+        await self._resolve_remotely(key, origin, named)
 
     def _missing_value(self, key: bytes) -> GatewayError:
         return GatewayError(
@@ -126,7 +131,7 @@ class Conflicts:
                 f"{rule.match} keeps it until {until}. Nothing was changed: resolve the key after that time"
             )
 
-    async def _resolve_remotely(self, key: bytes, origin: str) -> None:
+    async def _resolve_remotely(self, key: bytes, origin: str, named: tuple[str, ...]) -> None:
         """Forward the decision to the winning site, because its value has not arrived here."""
         site = site_of(origin)
         problem = f"{_text(key)}: {site} does not respond, and only that site has its value"
@@ -134,7 +139,7 @@ class Conflicts:
             raise GatewayError(f"{problem}. Nothing was changed: retry when it is back")
         try:
             await self._send_now(site, key)  # without the losing change, that site has nothing to resolve
-            await self._lines.request(site, PreferYours(key, origin), within_s=RESOLVE_TIMEOUT_S)
+            await self._lines.request(site, PreferYours(key, origin, named), within_s=RESOLVE_TIMEOUT_S)
         except SiteUnreachableError as error:
             outcome = (
                 "It may have recorded the decision" if error.may_have_happened else "Nothing was changed"
@@ -147,12 +152,12 @@ class Conflicts:
         The result is sent to that site before the response, so that it cannot make a competing decision on a
         related key.
         """
-        if not await self._resolve_locally(decide.key, decide.origin):
+        if not await self._resolve_locally(decide.key, decide.origin, decide.named):
             raise self._missing_value(decide.key)
         await self._send_now(site, decide.key)
         return Preferred()
 
-    async def _resolve_locally(self, key: bytes, origin: str) -> bool:
+    async def _resolve_locally(self, key: bytes, origin: str, named: tuple[str, ...]) -> bool:
         """Record the value of `origin` as the winner, for this key and the related keys that are in conflict.
 
         Return False if this site lacks one of the values.
@@ -168,9 +173,14 @@ class Conflicts:
             )
             sets = (record_keeper.next_position(),) if len(together) > 1 else ()
             is_shown = origin in {"", entry.record.version.shown}
+            chosen = {
+                name: _chosen_change(other, "" if is_shown else origin) for name, other in together.items()
+            }
+            if any(name != key and _text(name) not in named for name in together):
+                raise _unnamed_keys(key, entry, origin, chosen)
             pending = []
             for name, other in together.items():
-                change = _chosen_change(other, "" if is_shown else origin)
+                change = chosen[name]
                 if change is None:
                     return False
                 self._check_keep(name, other, change.site)
@@ -218,13 +228,30 @@ def _chosen_change(entry: ChangeEntry, origin: str) -> Change | None:
     return exact[0] if exact else name_choices(version.changes).get(site_of(origin))
 
 
+def _unnamed_keys(
+    key: bytes, entry: ChangeEntry, origin: str, chosen: Mapping[bytes, Change | None]
+) -> GatewayError:
+    """Return the rejection of a decision that would also apply the `chosen` changes of other keys."""
+    names = {change.site: name for name, change in name_choices(entry.record.version.changes).items()}
+    others = sorted(chosen.keys() - {key})
+    listed = ", ".join(
+        _text(name) + (" (deleted)" if (change := chosen[name]) and change.is_removed else "")
+        for name in others
+    )
+    arguments = shlex.join([*map(_text, (key, *others)), names.get(origin, site_of(origin))])
+    return GatewayError(
+        f"{_text(key)}: this would also decide the keys that were written together with it: {listed}. "
+        f"Nothing was changed. To decide all of them, run `gateway cluster resolve {arguments}`"
+    )
+
+
 async def handle_request(conflicts: Conflicts, method: str, body: bytes) -> AgentResponse:
     """Handle the requests of `gateway cluster conflicts` and `gateway cluster resolve`."""
     if method == "GET":
         return AgentResponse(msgspec.json.encode(conflicts.list_all()))
     try:
         decision = msgspec.json.decode(body, type=Decision)
-        await conflicts.decide(decision.key.encode(), decision.site)
+        await conflicts.decide(decision.key.encode(), decision.site, decision.together)
     except (GatewayError, *DECODE_ERRORS) as error:
         return AgentResponse(code=409, fault=str(error))
     return AgentResponse()

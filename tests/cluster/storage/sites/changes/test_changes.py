@@ -306,7 +306,8 @@ def test_set_stays_atomic_when_both_sites_changed_it() -> None:
         assert user_keys(south) == {steps: b"south", picture: b"1"}
         assert user_keys(north) == {steps: b"north", picture: b"north"}
         handler = south.parts[0].operator_handlers["conflicts"]
-        assert not (await handler("POST", b'{"key": "recipes/bread/steps", "site": "north"}', "ann")).fault
+        decision = {"key": steps.decode(), "site": "north", "together": [picture.decode()]}
+        assert not (await handler("POST", json.dumps(decision).encode(), "ann")).fault
         await asyncio.sleep(60)
         assert user_keys(south) == user_keys(north) == {steps: b"north", picture: b"north"}
         assert south.copy.get(steps).changed == south.copy.get(picture).changed
@@ -337,7 +338,8 @@ def test_resolving_for_another_site_resolves_the_whole_transaction() -> None:
         send_policy.is_night = False  # further changes would be held back
         await asyncio.sleep(5)
         handler = north.parts[0].operator_handlers["conflicts"]
-        assert not (await handler("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
+        decision = b'{"key": "recipes/1", "site": "south", "together": ["recipes/2"]}'
+        assert not (await handler("POST", decision, "ann")).fault
         response = await handler("POST", b'{"key": "recipes/2", "site": "north"}', "ann")
         assert response.fault == "recipes/2: this key has no conflict"
         assert user_keys(north) == user_keys(south) == {b"recipes/1": b"south", b"recipes/2": b"south"}
