@@ -16,13 +16,20 @@ store:
   a watch detects a restore with any algorithm, also when its client resumes it after an outage: {status: done, proof: [tests/cluster/test_restored_watches.py]}
   a gateway writes its shadows to a restored store again: {status: done, proof: [tests/features/shadows/test_cluster_exchange.py]}
   "`gateway cluster restore` and the restore of a sole member reuse no revision": {status: done, proof: [tests/cluster/test_cluster_commands.py, tests/cluster/test_restore_of_a_sole_member.py]}
-  a new client's watch from a saved revision detects every restore:
+  nor do several members that are restored from their backups, or twice from one snapshot: {status: done, how: "they agree on a random skip in the log", proof: [tests/cluster/test_restore_of_several_members.py]}
+  nor do copied directories, or members with different releases:
     status: todo
     kind: defect
     risk: wrong
-    when: "A store reuses revisions if it comes back from a disk image, or if several members come back from their backups, or a second time from one snapshot. A condition on a lost revision can then match another value, and a new watch from such a revision can miss the restore."
-    remedy: "After a restore, have programs read their keys again."
-    why: "a program that has just read the restored store sends the same request, so only a position that also names the history could tell them apart"
+    when: "A store reuses revisions, as with disk images, if you copy the state directories of all members back by hand. It can also do so after a restore of several members, while their releases differ or the leader's is on probation."
+    remedy: "Use `gateway restore` or `gateway cluster restore`, with the same confirmed release on all members."
+    why: "a copy is treated like a directory that has moved to another disk, and an older release cannot apply the skip"
+  nor do disk images:
+    status: exempt
+    risk: wrong
+    when: "A store reuses revisions if all its members come back from disk images. A condition on a lost revision can then match another value, and a new watch from such a revision can miss the restore."
+    remedy: "Use `gateway restore` or `gateway cluster restore`, or have programs read their keys again."
+    why: "the disks are the same as after a power cut, no member remembers the later writes, and a program that has just read the store sends the same revision"
   changes older than those in memory: {status: todo, kind: not-planned, why: "the watch is rejected with an error that gives the oldest available revision; the log is not searched"}
   a size limit for the entire store: {status: todo, kind: defect, why: "health warns near the supported size in bytes, but no write is rejected; all keys are held in memory"}
   a cache's queued change detects a concurrent write:

@@ -192,6 +192,7 @@ class ClusterMember:
             self.node.log.start()
             for group, member in self.node.members.items():
                 member.releases = self.memory.releases
+                member.restore_skip.min_revision = self.memory.min_revision
                 self.channels.listen(group, member)
             async with self._supervisor:
                 self._is_connected = True

@@ -30,8 +30,9 @@ def restore(
         if state_dir.exists():
             members.wipe(number)
         state_dir.mkdir()
-        origin = _restore(file, Snapshots(state_dir / "snapshots", filesystem), voters or members.numbers)
-        create_runs_file(filesystem, state_dir, origin=origin)
+        snapshots = Snapshots(state_dir / "snapshots", filesystem)
+        origin, min_revision = _restore(file, snapshots, voters or members.numbers)
+        create_runs_file(filesystem, state_dir, origin=origin, min_revision=min_revision)
 
 
 async def run_cluster(members: InProcessCluster) -> None:

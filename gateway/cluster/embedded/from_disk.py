@@ -16,7 +16,7 @@ from gateway.cluster.embedded.initialise import locked
 from gateway.cluster.embedded.member_record import DIRECTORY, MemberRecord, member_record_file
 from gateway.cluster.embedded.restored_state import as_restored
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.keyvalue.store import RESTORE_SKIP, Store
 from gateway.cluster.membership.state_loss import SavedRuns, runs_file
 from gateway.cluster.programs_store import programs_store, snapshot_warning
 from gateway.cluster.server.byzantine_member import replay
@@ -78,15 +78,19 @@ def read_store(member_dir: Path, scratch: Path) -> Store:
 
 
 def continue_as_restored(member_dir: Path, scratch: Path) -> None:
-    """Apply `as_restored` to a member from a backup that has never met another. Raises like `read_store`."""
+    """Keep a member from a backup from reusing revisions. Raises like `read_store`.
+
+    One that has never met another gets `as_restored`. Several must agree, so each gets a `min_revision`.
+    """
     filesystem, birth = RealFileSystem(), _birth_in(member_dir)
-    if (
-        len(birth.first) > 1
-        or runs_file(filesystem, member_dir).read_json(SavedRuns, default=SavedRuns()).seen
-    ):
-        return
+    file = runs_file(filesystem, member_dir)
+    runs = file.read_json(SavedRuns, default=SavedRuns())
     store, last, _ = _read_copy(member_dir, birth, scratch)
-    if last.index and last.members.voters == (birth.member,):
+    if len(birth.first) > 1 or runs.seen or last.members.voters != (birth.member,):
+        if file.read() is not None:  # a new file would hide its loss
+            runs = msgspec.structs.replace(runs, min_revision=store.revision + RESTORE_SKIP)
+            file.write(msgspec.json.encode(runs))
+    elif last.index:
         state = as_restored(store, is_alone=True)
         if (folder := member_dir / "snapshots").exists():
             shutil.rmtree(folder)

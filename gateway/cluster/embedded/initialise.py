@@ -18,7 +18,7 @@ from gateway.cluster.embedded.member_record import (
 )
 from gateway.cluster.embedded.restored_state import as_restored
 from gateway.cluster.embedded.settings import GROUP
-from gateway.cluster.keyvalue.store import Store
+from gateway.cluster.keyvalue.store import RESTORE_SKIP, Store
 from gateway.cluster.membership.state_loss import create_runs_file
 from gateway.cluster.server.snapshots import Snapshots, decode_snapshot, encode_snapshot
 from gateway.cluster.wire.origins import origin_of
@@ -58,10 +58,12 @@ def initialise_member(
             f"join: {PBFT_MEMBERS_MIN} or more"
         )
     first = others if is_joining else tuple(section.members)
-    origin = None if is_joining else ""
+    origin, min_revision = None if is_joining else "", 0
     if snapshot is not None:
-        origin = _restore(snapshot, Snapshots(state_dir / DIRECTORY / "snapshots", filesystem), first)
-    create_runs_file(filesystem, state_dir / DIRECTORY, origin=origin)
+        origin, min_revision = _restore(
+            snapshot, Snapshots(state_dir / DIRECTORY / "snapshots", filesystem), first
+        )
+    create_runs_file(filesystem, state_dir / DIRECTORY, origin=origin, min_revision=min_revision)
     birth = MemberRecord(
         section.name, section.member, tuple(sorted(first)), is_joining, section.algorithm, keeps_runs=True
     )
@@ -129,13 +131,14 @@ def locked(state_dir: Path) -> Iterator[None]:
         lock.close()
 
 
-def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> str:
-    """Save the file's state for the new members, and return the new cluster's origin.
+def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> tuple[str, int]:
+    """Save the file's state for the new members. Return the new cluster's origin and `min_revision`.
 
     Terms start again, because the members may use another algorithm.
     """
     before, state = decode_snapshot(file.read_bytes())
-    state = as_restored(Store.decode(state), is_alone=len(voters) == 1)
+    store, is_alone = Store.decode(state), len(voters) == 1
+    state = as_restored(store, is_alone=is_alone)
     snapshot = Snapshot(before.index, 0, Members(tuple(sorted(voters))))
     snapshots.save(GROUP, encode_snapshot(snapshot, state))
-    return origin_of(b"%d " % before.index + state)
+    return origin_of(b"%d " % before.index + state), 0 if is_alone else store.revision + 2 * RESTORE_SKIP

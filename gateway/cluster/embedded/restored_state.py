@@ -15,8 +15,8 @@ def as_restored(store: Store, *, is_alone: bool) -> bytes:
     """Return the state with which a store continues after a restore. This changes `store`.
 
     Its revisions continue above those of the lost writes, so that no watch, condition or lease from that time
-    matches a new one. Members must skip equally many; one that `is_alone` skips a random number, because its
-    backup may be restored again. A site's keys count as outdated until it has reached another site.
+    matches a new one. The same state may be restored again, so a member that `is_alone` adds a random number;
+    several agree on it in the log. A site's keys count as outdated until it has reached another site.
     """
     if store.range(SITES, end_of(SITES), limit=1):
         store.apply(store.applied_index, Request(0, Put(RESTORED, b"")))

@@ -34,6 +34,7 @@ from gateway.cluster.wire.commands import (
     Renew,
     Request,
     Revoke,
+    Skip,
     Transaction,
 )
 from gateway.cluster.wire.files import FileReference
@@ -101,6 +102,7 @@ class Store:
         self._changes_bytes = 0
         self._changes_after = self._state.revision  # changes up to this revision are no longer retained
         self._checksums: Final = {self._changes_after: self._checksum}  # and at each retained revision
+        self.has_unsaved_skip = False  # set by each `Skip`; the member clears it with its next snapshot
 
     def _load(self, items: dict[bytes, Item]) -> None:
         self._items.extend(items)
@@ -229,7 +231,7 @@ class Store:
             for serial in [serial for serial in session.answers if serial <= upto]:
                 del session.answers[serial]
 
-    def _execute(self, operation: Operation) -> Outcome:
+    def _execute(self, operation: Operation | Skip) -> Outcome:
         state = self._state
         if isinstance(operation, Put | Delete):
             return self._change((operation,), is_done=True)
@@ -254,7 +256,17 @@ class Store:
         if isinstance(operation, Close):
             is_there = state.sessions.pop(operation.session, None) is not None
             return Outcome(state.revision, is_done=is_there)
-        return self._on_lease(operation)
+        return self._on_skip(operation) if isinstance(operation, Skip) else self._on_lease(operation)
+
+    def _on_skip(self, skip: Skip) -> Outcome:
+        state, self.has_unsaved_skip = self._state, True
+        if state.revision < skip.below:
+            state.revision += RESTORE_SKIP + skip.extra % RESTORE_SKIP
+            self._changes.clear()  # a watch from a skipped revision must fail
+            self._changes_bytes, self._changes_after = 0, state.revision
+            self._checksums.clear()
+            self._checksums[state.revision] = self._checksum
+        return Outcome(state.revision)
 
     def _on_lease(self, operation: Renew | Revoke) -> Outcome:
         state = self._state

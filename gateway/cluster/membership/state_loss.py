@@ -43,6 +43,7 @@ class SavedRuns(msgspec.Struct, frozen=True):
     origin: str | None = ""  # as in `Hello`; None until a joining member has learned it
     restore: int = 0  # as in `Hello`
     releases: dict[NodeId, Release] = {}  # the last known release of each other member
+    min_revision: int = 0  # set by a restore: see `gateway.cluster.server.restore_skip`
 
 
 def runs_file(filesystem: FileSystem, directory: Path) -> AtomicFile:
@@ -50,7 +51,9 @@ def runs_file(filesystem: FileSystem, directory: Path) -> AtomicFile:
     return AtomicFile(filesystem, directory / FILE)
 
 
-def create_runs_file(filesystem: FileSystem, directory: Path, *, origin: str | None = "") -> None:
+def create_runs_file(
+    filesystem: FileSystem, directory: Path, *, origin: str | None = "", min_revision: int = 0
+) -> None:
     """Create the file of a member that has had no runs so far. Blocking. Raises `StorageError`.
 
     `origin` comes from `origin_of` for a restored member, and is None for a member that joins.
@@ -58,7 +61,7 @@ def create_runs_file(filesystem: FileSystem, directory: Path, *, origin: str | N
     file = runs_file(filesystem, directory)
     if file.read() is None:
         restore = 1 + secrets.randbits(48) if origin else 0
-        file.write(msgspec.json.encode(SavedRuns(origin=origin, restore=restore)))
+        file.write(msgspec.json.encode(SavedRuns(origin=origin, restore=restore, min_revision=min_revision)))
 
 
 class StateLossCheck:
@@ -80,6 +83,7 @@ class StateLossCheck:
         # the origins that the others report while this member joins
         self._origins: Final[dict[NodeId, str]] = {}
         self._restore = 0
+        self.min_revision = 0
         self.is_provisional = True  # true while this member is not participating
         self.releases: Final = MemberReleases()
         self.was_voter = False
@@ -103,7 +107,7 @@ class StateLossCheck:
         self._seen.update(state.seen)
         self.releases.by_member.update(state.releases)
         self._fingerprint, self.was_voter = state.place, state.was_voter
-        self._origin, self._restore = state.origin, state.restore
+        self._origin, self._restore, self.min_revision = state.origin, state.restore, state.min_revision
         self.is_copy = bool(state.place) and state.place != self._read_fingerprint()
         if not self.is_copy:
             self.mark_current()
@@ -153,6 +157,7 @@ class StateLossCheck:
             self._origin,
             self._restore,
             dict(self.releases.by_member),
+            self.min_revision,
         )
 
     def save(self, state: SavedRuns) -> None:

@@ -44,12 +44,14 @@ from gateway.cluster.server.log import GroupId, MemberLog
 from gateway.cluster.server.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
 from gateway.cluster.server.parts import GotPart, Outline, SnapshotTransfer, WantParts
 from gateway.cluster.server.requests import Rejection, RequestResult, Requests, ResultCallback, UnknownOutcome
+from gateway.cluster.server.restore_skip import RestoreSkip
 from gateway.cluster.server.retention import LogRetention
 from gateway.cluster.server.snapshots import NewSnapshot, check_snapshot, decode_verified_state
 from gateway.cluster.wire.commands import (
     Operation,
     Outcome,
     Request,
+    Skip,
     decode_request,
     encode_request,
     min_format_version,
@@ -117,6 +119,7 @@ class Member:
         self.on_event: Callable[[Event], None] = _ignore
         self.on_applied: Callable[[int], None] = _ignore
         self.releases = MemberReleases()  # of the other members
+        self.restore_skip: Final = RestoreSkip(first_id)
         self._log: Final = log
         self._io: Final = member_io
         self._store_version: Final = version_to_write("store")
@@ -254,7 +257,7 @@ class Member:
         else:
             self.read(on_current, now_ns, until_ns=until_ns)
 
-    def _version_error(self, operation: Operation) -> str:
+    def _version_error(self, operation: Operation | Skip) -> str:
         """Return why some member could not apply an operation, or an empty string."""
         version = min_format_version(operation)
         if version == 1:
@@ -275,9 +278,19 @@ class Member:
             return ""
         return _LEADERLESS if self.strategy.audit().leader == NOBODY else ""
 
+    def _propose(self, data: bytes, id_: int, now_ns: int) -> None:
+        self._skip_if_restored(now_ns)
+        self.strategy.propose(data, id_, now_ns)
+
+    def _skip_if_restored(self, now_ns: int) -> None:
+        if self.store.revision < self.restore_skip.min_revision and (
+            entry := self.restore_skip.entry(self.strategy.audit().members, self.releases)
+        ):
+            self.strategy.propose(entry, 0, now_ns)  # only the leader's is accepted, except with PBFT
+
     def _propose_or_forward(self, data: bytes, id_: int, now_ns: int) -> None:
         if self.leader in {NOBODY, self.node} or self.byzantine is not None:
-            self.strategy.propose(data, id_, now_ns)
+            self._propose(data, id_, now_ns)
         else:
             self._io.post(self.leader, self.group, Forward(data))
 
@@ -293,9 +306,7 @@ class Member:
             return
         local_id = self._requests.add_forwarded(sender, request.id, now_ns)
         if local_id:
-            self.strategy.propose(
-                encode_request(msgspec.structs.replace(request, id=local_id)), local_id, now_ns
-            )
+            self._propose(encode_request(msgspec.structs.replace(request, id=local_id)), local_id, now_ns)
 
     def _reply(self, to: NodeId, number: int, result: Outcome | Rejection) -> None:
         if isinstance(result, Outcome):
@@ -383,7 +394,7 @@ class Member:
             self._leases.clear()
             return
         for ended in self._leases.due(self.store, now_ns):
-            self.strategy.propose(encode_request(Request(0, ended)), 0, now_ns)
+            self._propose(encode_request(Request(0, ended)), 0, now_ns)
 
     # Joining
 
@@ -430,6 +441,9 @@ class Member:
 
     def pump(self, now_ns: int) -> None:
         """Execute all pending actions of the algorithm."""
+        if self.restore_skip.leader != self.leader:  # at the start and after each election
+            self.restore_skip.leader = self.leader
+            self._skip_if_restored(now_ns)
         while (ready := self.strategy.ready(now_ns)) is not None:
             self._execute(ready, now_ns)
         self._received.clear()  # discard snapshots that the algorithm did not install
@@ -540,6 +554,8 @@ class Member:
         self._snapshot_index, self._applied_bytes = snapshot.index, 0
 
     def _maybe_snapshot(self) -> None:
+        if self.store.has_unsaved_skip and self.take_snapshot():  # then no later start proposes it again
+            self.store.has_unsaved_skip = False
         if self.byzantine is not None:
             return
         new_entries, policy = self.store.applied_index - self._snapshot_index, self._snapshot_policy

@@ -94,12 +94,11 @@ engines:
   the same if the storage process started after the restore: {status: done, how: "its index contradicts the store", proof: [tests/cluster/storage/test_resume_after_restore.py]}
   the same after further restarts of that process: {status: done, proof: [tests/cluster/storage/test_resume_after_restore.py]}
   the same immediately for a reused revision, and after every restore:
-    status: todo
-    kind: defect
+    status: exempt
     risk: wrong
-    when: "A storage client's watch that resumes after a restore notices it late if its revision was reused, as it is by etcd, NATS or a disk image. It never does if the storage process's index holds no trace of the lost writes: if its gateway was restored too, or was down while they were made."
+    when: "NATS, an etcd that is restored without `--bump-revision`, and [disk images](#cluster-and-caches) reuse revisions. A storage client's watch that resumes from such a revision notices the restore late. It never does if the storage process's index holds no trace of the lost writes: if its gateway was restored too, or was down while they were made."
     remedy: "Have programs list their keys again, or restore etcd with `--bump-revision` and `--mark-compacted`."
-    why: "a watch request contains only a revision, and a program that has just listed the restored store sends the same one"
+    why: "the gateway takes no part in these restores, and a program that has just listed the restored store sends the same revision; etcd's guide to disaster recovery prescribes the two options for this reason"
   start-up with etcd reads only the stored data: {status: todo, kind: defect, why: "at startup the gateway streams up to 20,000 revisions and keeps 8 MB; resident memory is 126 MB with 200 MB of history, and 71 MB with an empty store"}
   a full etcd allows reads and deletions, and a full NATS reads; lost redundancy; replicas are never reduced: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
   a retried deletion in a full etcd deletes no later value: {status: done, proof: [tests/cluster/storage/engines/test_full_engines.py]}
@@ -153,6 +152,9 @@ policies between sites:
   a cache writes keys under a rule with classify: {status: todo, kind: not-planned, why: "only the site agent writes them, so the store rejects the change and the cache sets it aside"}
   a file stores its class: {status: todo, kind: not-planned, why: "files have no metadata, so one whose class selects a mode other than `send` is rejected"}
   the lag is the age of the oldest unsent change, and busy keys arrive: {status: done, proof: [tests/cluster/storage/sites/policies/test_lag.py]}
+  a plain write to a paused copy keeps both values, marked, and becomes a conflict once they are sent: {status: done, proof: &commands [tests/cluster/storage/sites/test_operator_commands.py]}
+  "`get`, `objects` and `ListVersions` mark a paused or restored copy": {status: done, proof: *commands}
+  "`resolve` decides only the keys that it is given": {status: done, proof: *commands}
   reads of a paused copy are marked, and missing keys are fetched: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py]}
   auto_tune and predictive are measured on the real change stream: {status: done, proof: [tests/cluster/storage/sites/policies/test_learning_policies.py]}
   lists, watches, caches and direct clients never take a paused copy for current: {status: done, proof: [tests/cluster/storage/sites/policies/test_paused_reads.py, tests/cluster/cache/test_incomplete_copies.py]}

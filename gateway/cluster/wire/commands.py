@@ -93,6 +93,16 @@ class Close(msgspec.Struct, frozen=True, array_like=True, tag=8):
 Operation: TypeAlias = Put | Delete | Transaction | Grant | Renew | Revoke | Open | Close
 
 
+class Skip(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """If the revision is less than `below`, raise it by `RESTORE_SKIP` and `extra`, and forget all changes.
+
+    Only restored members propose this, never clients: see `gateway.cluster.server.restore_skip`.
+    """
+
+    below: int
+    extra: int
+
+
 class Request(msgspec.Struct, frozen=True, array_like=True):
     """One entry of the log. The proposing member assigns `id`, to match the outcome to the waiting caller.
 
@@ -101,7 +111,7 @@ class Request(msgspec.Struct, frozen=True, array_like=True):
     """
 
     id: int
-    operation: Operation
+    operation: Operation | Skip
     session: int = 0
     serial: int = 0
     settled: int = 0
@@ -133,7 +143,7 @@ def decode_request(data: bytes) -> Request:
     return _REQUEST.decode(data)
 
 
-def min_format_version(operation: Operation) -> int:
+def min_format_version(operation: Operation | Skip) -> int:
     """Return the oldest version of the format `store` that supports this operation.
 
     A new operation needs a new version here. Members reject it until all of them have announced that version.
@@ -145,7 +155,7 @@ def min_format_version(operation: Operation) -> int:
     return 2 if operation.then_needs or operation.otherwise_needs or count > _OPERATIONS_OF_1_MAX else 1
 
 
-def operation_error(operation: Operation) -> str:
+def operation_error(operation: Operation | Skip) -> str:
     """Return a message that says why an operation is invalid, or an empty string if it is valid."""
     if isinstance(operation, Put):  # the most common case
         keys, size = [operation.key], len(operation.value)
