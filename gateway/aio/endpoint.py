@@ -227,6 +227,11 @@ class Endpoint:
         if self._pump is not None:
             self._pump.gather(for_s)
 
+    def end_turn(self) -> None:
+        """Leave the rest of the current read to the next event loop iteration; see `Pump.end_turn`."""
+        if self._pump is not None:
+            self._pump.end_turn()
+
     def pause_reading(self) -> None:
         """Stop reading on the current connection until `resume_reading`, to apply backpressure."""
         if self._pump is not None:

@@ -6,10 +6,13 @@ import asyncio
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count
-from typing import Final
+from typing import Final, TypeVar
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from gateway.aio.environment import current_environment
+from gateway.core.tasks import RunInThread
+
+T = TypeVar("T")
 
 SLICE_NS: Final = 5_000_000
 """How long a loop over input runs before it yields to other callbacks."""
@@ -42,6 +45,20 @@ async def run_in_turns(steps: Iterator[None]) -> None:
             await asyncio.sleep(0)
             if next(steps, True):
                 return
+
+
+def in_portions(run_in_thread: RunInThread, jobs: int) -> RunInThread:
+    """Return a `RunInThread` that keeps the order, but gives the thread only so many jobs at a time.
+
+    Otherwise all results of a burst could resume their tasks in one event loop iteration.
+    """
+    slots = asyncio.Semaphore(jobs)
+
+    async def run(work: Callable[[], T], /) -> T:
+        async with slots:
+            return await run_in_thread(work)
+
+    return run
 
 
 class ReadTurns:

@@ -29,7 +29,7 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Session
 
 _CHUNK_BYTES: Final = 8192  # a larger read is passed to the session in chunks of this size
-_GATHERED_BYTES: Final = 16_384  # a read after `gather` is passed whole up to this size
+_GATHERED_CHUNKS: Final = 2  # a read after `gather` is passed whole up to this many
 # high-water mark of the write buffer; above it, data stays queued in the session
 _WRITE_HIGH_BYTES: Final = 256 * 1024
 UNSENT: Final = QueueLimit(
@@ -57,7 +57,8 @@ _TCP_NOTSENT_LOWAT: Final = 25  # linux/tcp.h; Python has no name for it
 class Owner(Protocol):
     """The owner of a session. It receives link state changes and the session's events.
 
-    An optional method `link_closing()` queues a final message before the gateway closes the link.
+    An optional method `link_closing()` queues a final message before the gateway closes the link. An
+    optional attribute `chunk_bytes` limits how much of a read the session gets at once.
     """
 
     @property
@@ -124,6 +125,7 @@ class Pump(Receiver):
         "_acknowledged_bytes",
         "_attempts",
         "_backlog",
+        "_chunk_bytes",
         "_clock",
         "_device_socket",
         "_drain_poll_s",
@@ -222,7 +224,8 @@ class Pump(Receiver):
         self._is_drain_due = False
         self._drain_poll_s = _DRAIN_POLL_S
         self._is_gathering = False
-        self._whole_bytes = _CHUNK_BYTES  # the largest next read that is not divided
+        self._chunk_bytes: Final[int] = getattr(owner, "chunk_bytes", None) or _CHUNK_BYTES
+        self._whole_bytes = self._chunk_bytes  # the largest next read that is not divided
         self._is_reading_paused = False  # set by `pause_reading`
         self._backlog = b""  # received data deferred to the next event loop iteration
         self._spent_ns = 0  # time spent on large reads since the last yield to the event loop
@@ -281,10 +284,17 @@ class Pump(Receiver):
         """
         transport = self._transport
         if transport is not None and not self._is_gathering and not self._reason and self._threshold is None:
-            self._is_gathering, self._whole_bytes = True, _GATHERED_BYTES
+            self._is_gathering, self._whole_bytes = True, _GATHERED_CHUNKS * self._chunk_bytes
             if not self._is_reading_paused and not self._backlog:
                 transport.pause_reading()
             self._loop.call_later(for_s, self._continue_reading)
+
+    def end_turn(self) -> None:
+        """Leave the further chunks of a read to the next event loop iteration.
+
+        This is for events that cause most of their work later, which the time slice cannot measure.
+        """
+        self._spent_ns = SLICE_NS
 
     def acknowledge_now(self) -> None:
         """Send TCP's delayed ACK, for which a peer with Nagle's algorithm holds back small packets."""
@@ -441,7 +451,7 @@ class Pump(Receiver):
         """Pass received bytes to the session, in chunks if there are many."""
         self._traffic.bytes_received += len(data)
         self._end_threshold()
-        whole_bytes, self._whole_bytes = self._whole_bytes, _CHUNK_BYTES
+        whole_bytes, self._whole_bytes = self._whole_bytes, self._chunk_bytes
         if self._backlog:  # TLS may deliver what it has decrypted although reading is paused
             self._backlog += data
         elif self._turns.is_over and self._turn_priority() is not None:
@@ -465,14 +475,14 @@ class Pump(Receiver):
         It may contain tens of thousands of small messages.
         """
         last_ns = self._clock.monotonic_ns()
-        for start in range(0, len(data), _CHUNK_BYTES):
+        for start in range(0, len(data), self._chunk_bytes):
             if self._transport is None or self._reason:
                 return
             if self._spent_ns >= SLICE_NS:
                 self._postpone(data[start:])
                 self._loop.call_soon(self._receive_in_turn)
                 return
-            self._receive(data[start : start + _CHUNK_BYTES])
+            self._receive(data[start : start + self._chunk_bytes])
             now_ns = self._clock.monotonic_ns()
             self._spent_ns, last_ns = self._spent_ns + now_ns - last_ns, now_ns
 

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.tasks.pacing import in_portions
 from gateway.core.bounded import QueueLevel
 from gateway.core.clock import Clock
 from gateway.core.command import (
@@ -59,6 +60,7 @@ from gateway.pipeline.commands.slow_commands import SlowCommands
 from gateway.pipeline.commands.unfinished import UnfinishedCommands
 from gateway.pipeline.translate.commands.command import ParsedCommand, RejectedCommand
 
+AUDITS_PER_TURN: Final = 32  # so that scans run between the commands of a burst
 _WITHDRAWN: Final = frozenset({RejectionCause.INHIBITED, RejectionCause.STANDBY})
 
 
@@ -87,6 +89,7 @@ class Gatekeeper:
         `offline_reason(device)` returns "" while the device is online. `queued_offline_reason` replaces it
         for a command that was accepted earlier and has reached its turn.
         """
+        run_in_thread = in_portions(run_in_thread, AUDITS_PER_TURN)
         self.gate: Final = gate or OutputGate(clock)
         self.gate.on_change(self._cancel_unsent)
         self.offline_reason: Final = offline_reason

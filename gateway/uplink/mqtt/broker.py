@@ -28,6 +28,9 @@ from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
 # More than the commands that can be in progress. The rest of a burst would wait in the broker, which hides
 # their age and drops what it cannot queue.
 _RECEIVE_MAXIMUM: Final = 8192
+# A burst of commands is read in small portions, so that scans run between them.
+COMMAND_CHUNK_BYTES: Final = 512
+COMMANDS_PER_TURN: Final = 16
 FALLEN_BACK: Final = (
     "uses MQTT 3.1.1, because the broker rejects version 5: it cannot report a rejected message, and "
     "commands have no expiry for `age_proof: live_delivery`"
@@ -103,6 +106,13 @@ def stall_detection(site: Site, uplink: str) -> StallDetection:
     if not any(rule.uplink == uplink for rule in site.commands):
         return StallDetection.OFF
     return StallDetection.ACTIVE if site.uplinks[uplink].model.command_ping_s else StallDetection.PASSIVE
+
+
+def count_command(counters: Counters, endpoint: Endpoint) -> None:
+    """Count a received command, and yield to the event loop after each `COMMANDS_PER_TURN`."""
+    counters.commands += 1
+    if not counters.commands % COMMANDS_PER_TURN:
+        endpoint.end_turn()
 
 
 def arrival_of(message: Message) -> Arrival:

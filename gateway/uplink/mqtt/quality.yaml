@@ -125,7 +125,8 @@ commands:
     status: done
     proof: [tests/kit/mqtt/wire/test_mqtt_stalls.py, tests/kit/mqtt/wire/test_mqtt_backlogs.py, tests/simulation/gateway/test_held_commands.py, tests/system/cuts/test_held_command.py]
   a burst of commands does not wait in the broker: {status: done, how: "with MQTT 5", proof: [tests/uplink/mqtt/test_command_bursts.py]}
-  scans continue during a burst of commands: {status: todo, kind: defect, why: "hundreds of commands that arrive together delay the scans: by 0.1 s for 300, and by 0.6 s for 3,000"}
+  scans continue during a burst of commands: {status: done, proof: [tests/uplink/mqtt/test_command_turns.py]}
+  no scan pauses for over 0.1 s during thousands of commands: {status: todo, kind: defect, why: "while 3,000 commands wait, a garbage collection can delay a scan by 0.16 s"}
   a slow, lossy or full line is no stall: {status: done, how: "unless repeated losses silence it for over 10 s, which looks like a frozen broker", proof: [tests/uplink/mqtt/test_fresh_commands.py]}
   fresh commands run at once after an outage, also beside a steady sender: {status: todo, kind: defect, why: "without a pause of half a second, the end of the backlog is not recognised, and commands expire for as long again as the outage lasted"}
   a command that is delayed without a silence expires:

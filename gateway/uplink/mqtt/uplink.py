@@ -34,7 +34,13 @@ from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed
 from gateway.pipeline.translate.one_topic import METHOD_RESPONSES
 from gateway.uplink.bandwidth import Bandwidth
 from gateway.uplink.mqtt.announcements import Announcements, DiscoveryConsumer
-from gateway.uplink.mqtt.broker import BrokerConnection, build_report, stall_detection
+from gateway.uplink.mqtt.broker import (
+    COMMAND_CHUNK_BYTES,
+    BrokerConnection,
+    build_report,
+    count_command,
+    stall_detection,
+)
 from gateway.uplink.mqtt.connection_monitor import ConnectionMonitor
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
 from gateway.uplink.mqtt.flow import CHECK_INTERVAL_NS, FlowControl
@@ -125,6 +131,7 @@ class MqttUplink:
         self._undeliverable: Final = UndeliverableRecords(name, self.counters)
         self._clock = clock
         self._command_subscriptions = tuple(settings.subscriptions)
+        self.chunk_bytes: Final = COMMAND_CHUNK_BYTES if settings.subscriptions else None  # see `Owner`
         self._on_command = settings.on_command
         self._ports: Final = ports
         self._password = connection.password
@@ -403,7 +410,7 @@ class MqttUplink:
         if self._retained_check.handle_message(message) or self._announcements.handle_message(message):
             self.session.acknowledge(message)
             return
-        self.counters.commands += 1
+        count_command(self.counters, self.endpoint)
         self._on_command(self, message)
 
     def _on_acknowledged(self, tokens: list[object]) -> None:
