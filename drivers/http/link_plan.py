@@ -45,6 +45,7 @@ class LinkPlan:
     ) -> None:
         """`known` has plans to reuse, by device name."""
         self.link: Final = link
+        self.kept_tags: Mapping[str, Collection[str]] = {}  # see `KeepingLink`
         self.model: Final = cast("HttpLink", link.model)
         self.reports_current_values: Final = self.model.listen is None  # a webhook may deliver a backlog
         self.delivers_messages: Final = self.model.listen is not None

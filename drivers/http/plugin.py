@@ -31,6 +31,7 @@ class HttpPlugin(DriverPlugin):
             "AdaptingLink",
             "CurrentValueLink",
             "IgnoringLink",
+            "KeepingLink",
             "MessageLink",
             "ReportingLink",
             "ScanningLink",

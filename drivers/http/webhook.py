@@ -134,6 +134,7 @@ class Webhook(ReadOnlyDriver):
         }
         if not kept.keys() == self._devices.keys() == parts.devices.keys():
             self._retries.forget_progress()
+        known = self._devices
         self._devices = {
             name: kept.get(name)
             or PushingDevice(
@@ -141,6 +142,9 @@ class Webhook(ReadOnlyDriver):
             )
             for name, plan in parts.devices.items()
         }
+        for name, tags in parts.kept_tags.items():
+            if tags and name in known:
+                self._devices[name].adopt(known[name], tags)
         self._parts = parts
         self._paths = {plan.target: plan.selector.decoder for plan in parts.devices.values()}
         self._paths |= {plan.target: plan.selector.decoder for plan in parts.devices.values() if plan.layouts}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from drivers.mqtt.availability import reports_offline
@@ -13,7 +13,7 @@ from drivers.mqtt.link_plan import DevicePlan, Feed
 from drivers.mqtt.taken_messages import TakenMessages
 from gateway.core.batch import Batch
 from gateway.core.driver import DeviceState
-from gateway.core.quality import COMM_LOST, NOT_YET_READ, is_bad
+from gateway.core.quality import COMM_LOST, Quality, is_awaited, is_bad
 from gateway.kit.messages.dry_run import has_field, read_case
 from gateway.kit.messages.models import STALE_AFTER_NS
 from gateway.kit.messages.reader import Age, MessageReader
@@ -201,8 +201,13 @@ class Device:
             timestamps=timestamps,
         )
 
-    def inherit_availability(self, old: Device) -> None:
-        """Stay offline after a reload that changed other keys, since the message may not be retained."""
+    def adopt(self, old: Device, tags: Collection[str]) -> None:
+        """Keep the readings of `tags` after a reload, and stay offline, since no message may be retained."""
+        old_inputs = {tag: source for source in old.inputs for tag in source.feed.tags if tag in tags}
+        for source in self.inputs:
+            for old_source in {old_inputs[tag] for tag in source.feed.tags if tag in old_inputs}:
+                source.reader.adopt(old_source.reader, tags)  # type: ignore[arg-type]  # of the same format
+                self.scan_count = old.scan_count
         for topic, wall_ns in old.offline_ns.items():
             if self.plan.availability.get(topic) == old.plan.availability[topic]:
                 self.offline_ns[topic] = wall_ns
@@ -263,18 +268,20 @@ class Device:
         """Why the state is not `ok`."""
         return self._status()[1]
 
+    def _is_awaited(self, quality: Quality) -> bool:
+        """Return whether a tag waits for its first message, also after an outage, within `stale_after`."""
+        return is_awaited(quality) or (self._is_loss_recent and bool(quality & COMM_LOST))
+
     def _status(self) -> tuple[DeviceState, str]:
         if self.offline_reason:
             return "demoted", self.offline_reason
         problems = [f"unreadable message on {topic}: {why}" for topic, why in self.unreadable.items()]
         problems += [problem for source in self.inputs for problem in source.reader.problems]
         silent = [source for source in self.inputs if source.reader.is_silent]
-        # waiting for the first message, also after an outage, is not a fault until `stale_after` has passed
-        awaited = NOT_YET_READ | (COMM_LOST if self._is_loss_recent else 0)
         overdue = [
             source
             for source in silent
-            if any(not source.reader.current(tag)[1] & awaited for tag in source.feed.tags)
+            if not all(self._is_awaited(source.reader.current(tag)[1]) for tag in source.feed.tags)
         ]
         if topics := [
             topic for source in overdue if not source.reader.problems for topic in source.feed.topics

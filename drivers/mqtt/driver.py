@@ -112,7 +112,7 @@ class MqttDriver:
                 )
                 device.lost_reason = self._lost_reason
                 if name in known:
-                    device.inherit_availability(known[name])
+                    device.adopt(known[name], parts.kept_tags.get(name, ()))
                 if name in known or not plan.spec.pattern:  # discovery has the messages of its new devices
                     refresh.update(plan.topics())
             self.devices[name] = device

@@ -6,7 +6,7 @@ values that have not changed, and restores them after it was offline.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, cast
 
 from drivers.mqtt.gateway_payload import GatewayMessage, Status
@@ -124,6 +124,18 @@ class GatewayReader:
         self.values_taken = 0
         self.values_missing = 0  # that the sender reports as removed from its backlog
 
+    def adopt(self, old: GatewayReader, tags: Collection[str]) -> None:
+        """Continue with the readings of `tags` from before a reload, and with the sender's status."""
+        self._status, self._is_interrupted = old._status, old._is_interrupted
+        self._backlog_end_ns, self.deadline_ns = old._backlog_end_ns, 0
+        for tag in tags:
+            column, old_column = self.layout.index[tag], old.layout.index[tag]
+            self._states[column] = old._states[old_column]
+            if old_column in old._backlog:
+                self._backlog.add(column)
+            if old_column in old._problems:
+                self._problems[column] = old._problems[old_column]
+
     def read_message(
         self, message: GatewayMessage, tags: Iterable[str], *, received_ns: int, monotonic_ns: int, age: Age
     ) -> list[Batch]:
@@ -220,8 +232,9 @@ class GatewayReader:
         has_ended = now_ns >= self._backlog_end_ns
         for column, state in enumerate(self._states):
             if state.due_ns <= now_ns:
-                if state.shown.quality not in {_EXPIRED, COMM_LOST}:
-                    stale[column] = state.shown = _Reading(None, _EXPIRED)
+                quality = q.OVERDUE if state.newest is None else _EXPIRED
+                if state.shown.quality not in {quality, COMM_LOST}:
+                    stale[column] = state.shown = _Reading(None, quality)
             elif has_ended and column in self._backlog and state.newest is not None:
                 last[column] = state.shown = state.newest
         if has_ended:

@@ -215,6 +215,7 @@ class LinkPlan:
     ) -> None:
         """`known` has plans to reuse, by device name. They were checked before."""
         self.link: Final = link
+        self.kept_tags: Mapping[str, Collection[str]] = {}  # see `KeepingLink`
         self.model: Final = cast("MqttLink", link.model)
         plans = [(known or {}).get(spec.name) or DevicePlan(spec) for spec in devices]
         self.devices: Final = {plan.spec.name: plan for plan in plans if not has_wildcard(plan.topic)}

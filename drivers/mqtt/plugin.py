@@ -26,6 +26,7 @@ class MqttPlugin(DriverPlugin):
         "drivers.mqtt.assemble:LinkParts": (
             "AdaptingLink",
             "IgnoringLink",
+            "KeepingLink",
             "LinkWithWarnings",
             "MessageLink",
             "ReportingLink",

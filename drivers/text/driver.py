@@ -109,7 +109,10 @@ class TextDriver:
                     parts.devices[name], layout, now_ns=now_ns, timestamps=parts.model.timestamps,
                     payload_format=parts.selectors[name].format,
                 )  # fmt: skip
-                known[name] = PushingDevice(name, [reader], noun="line")
+                device = PushingDevice(name, [reader], noun="line")
+                if name in known and (tags := parts.kept_tags.get(name)):
+                    device.adopt(known[name], tags)
+                known[name] = device
             self._devices[name] = known[name]
             known[name].set_default_stale_after(parts.stale_after_ns(name))
         self._due_ns = {

@@ -31,6 +31,7 @@ class LinkPlan:
         """`kept` has layouts to reuse, by device name."""
         self._scans = scans
         self.link: Final = link
+        self.kept_tags: Mapping[str, Collection[str]] = {}  # see `KeepingLink`
         self.model: Final = cast("TextLink", link.model)
         self.devices: Final = {device.name: device for device in devices if device.tags}
         self.layouts: Final = tuple(

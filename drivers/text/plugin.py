@@ -22,7 +22,13 @@ class TextPlugin(DriverPlugin):
     site_simulator = lazy_part("drivers.text.tools.simulate:simulate_site")
 
     optional_protocols: ClassVar[Mapping[str, tuple[str, ...]]] = {
-        "drivers.text.assemble:LinkParts": ("AdaptingLink", "MessageLink", "ReportingLink", "ScheduledLink"),
+        "drivers.text.assemble:LinkParts": (
+            "AdaptingLink",
+            "KeepingLink",
+            "MessageLink",
+            "ReportingLink",
+            "ScheduledLink",
+        ),
         "drivers.text.driver:TextDriver": ("AdaptingDriver",),
     }
 

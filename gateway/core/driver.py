@@ -306,6 +306,17 @@ class AdaptingLink(Protocol):
 
 
 @runtime_checkable
+class KeepingLink(Protocol):
+    """An `AdaptingLink` whose changed devices keep the readings of their unchanged tags.
+
+    The gateway sets `kept_tags`, by device, on the result of `with_devices`, and keeps showing their values.
+    The driver must let these values expire as if the reload had not happened.
+    """
+
+    kept_tags: Mapping[str, Collection[str]]
+
+
+@runtime_checkable
 class ScheduledLink(Protocol):
     """An `AdaptingLink` that uses scan classes."""
 

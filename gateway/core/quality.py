@@ -26,7 +26,7 @@ INVALID: Final = 1 << 2  # the device says that it has no value (NaN, a value in
 SUBSTITUTED: Final = 1 << 3
 BLOCKED: Final = 1 << 4
 OVERFLOW: Final = 1 << 5
-STALE: Final = 1 << 6  # the last reading is too old
+STALE: Final = 1 << 6  # the last reading is too old, or with NOT_YET_READ the first is overdue
 CLOCK_NOT_SYNCHRONISED: Final = 1 << 7
 NO_SUCH_ADDRESS: Final = 1 << 8  # the device responds, but has no such address
 DEVICE_FAILURE: Final = 1 << 9  # the device reports a fault of its own
@@ -40,6 +40,7 @@ SPAN_START: Final = 1 << 15  # time quality: the timestamp is the start of the v
 POSSIBLE_REPEAT: Final = 1 << 18  # the value is correct, but its event may have been delivered before
 
 DISABLED: Final = BAD | COMM_LOST | BLOCKED  # the quality of a disabled device's tags
+OVERDUE: Final = BAD | STALE | NOT_YET_READ  # the first reading has not come in time
 REPLACED: Final = UNCERTAIN | SUBSTITUTED | PARTIAL  # an expression has replaced or omitted an input
 
 REASON_NAMES: Final[dict[int, str]] = {
@@ -97,6 +98,11 @@ def is_good(quality: Quality) -> bool:
 def is_bad(quality: Quality) -> bool:
     """Return whether the level is bad, which means that there is no value."""
     return bool(quality & BAD)
+
+
+def is_awaited(quality: Quality) -> bool:
+    """Return whether the first reading is missing, but not overdue yet."""
+    return quality & (NOT_YET_READ | STALE) == NOT_YET_READ
 
 
 def worst(first: Quality, second: Quality) -> Quality:

@@ -72,7 +72,7 @@ from gateway.pipeline.plan.partial_layouts import message_layouts
 from gateway.runtime.calculated_state import CalculatedState
 from gateway.runtime.connections.links import Links
 from gateway.runtime.connections.resume_positions import PositionStore
-from gateway.runtime.discarded_values import DiscardedValues
+from gateway.runtime.discarded_values import DiscardedValues, kept_tags
 from gateway.runtime.open_rows import OpenRows
 from gateway.runtime.pulse_store import StoredPulses
 from gateway.runtime.store import Store
@@ -370,6 +370,7 @@ class Core:
         site, (image, last_values), policies = compiled.site, self._prepared, self.links.time_policies()
         plan = HubPlan(
             image=image,
+            kept_tags=kept_tags(compiled.links.values()),
             streams=streams,
             history="" if site.journal.history is None else HISTORY_STREAM,
             supplied=frozenset(compiled.supplied),

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind
 from gateway.core.clock import Clock
-from gateway.core.driver import AdaptingLink, CompiledLink, ScanningLink
+from gateway.core.driver import AdaptingLink, CompiledLink, KeepingLink, ScanningLink
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, NOT_YET_READ
 from gateway.pipeline.flow.hub import Hub
@@ -15,8 +15,14 @@ from gateway.pipeline.flow.reporting.batch_rows import item_at
 from gateway.pipeline.flow.values.image import Image
 
 
+def kept_tags(links: Iterable[CompiledLink]) -> dict[str, Collection[str]]:
+    """Return the tags, by device, whose readings move to a new layout."""
+    keeping = (link for link in links if isinstance(link, KeepingLink))
+    return {device: tags for link in keeping for device, tags in link.kept_tags.items()}
+
+
 class DiscardedValues:
-    """Publishes `bad/not-yet-read` for tags that get a new layout and cannot be polled.
+    """Publishes `bad/not-yet-read` for tags that get a new layout, are not kept and cannot be polled.
 
     Otherwise subscribers would hold the last good value until the next message, which may never come.
     """

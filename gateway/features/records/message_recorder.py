@@ -134,7 +134,7 @@ class MessageRecorder:
         if quality == q.BAD | q.COMM_LOST and self.plan.is_from_lines:
             devices = (column.layout.device for column in self.plan.trigger.reads)
             return not any(map(self._ports.hub.offline_reason, devices))
-        return bool(quality & q.NOT_YET_READ)
+        return q.is_awaited(quality)
 
     def _initial_state(self, saved: TriggerState | None) -> TriggerState:
         plan = self.plan

@@ -164,7 +164,7 @@ class Recorder:
         if not sample.is_current:
             if sample.is_disabled:
                 self.progress.interruption = self.progress.obstacle = ""
-            is_neutral = sample.is_disabled or sample.quality & q.NOT_YET_READ
+            is_neutral = sample.is_disabled or q.is_awaited(sample.quality)
             self._interrupt("" if is_neutral else f"{spec.trigger} is {q.describe(sample.quality)}")
             return
         if self._address.has_moved():

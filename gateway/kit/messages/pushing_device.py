@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from itertools import product
 from typing import Any, Final
 
 from gateway.core.batch import Batch
@@ -24,6 +26,12 @@ class PushingDevice:
         self._readers: Final = readers
         self._noun: Final = noun
         self._has_expired = self._was_lost = False  # since its last values
+
+    def adopt(self, old: PushingDevice, tags: Collection[str]) -> None:
+        """Keep the readings of `tags` after a reload, and the status that goes with them."""
+        for reader, old_reader in product(self._readers, old._readers):
+            reader.adopt(old_reader, tags)
+        self.lost_reason, self._has_expired, self._was_lost = old.lost_reason, old._has_expired, old._was_lost
 
     def read(self, record: Any, *, is_listed: bool, wall_ns: int, now_ns: int) -> list[Batch]:
         """Return the batches of a record that has just arrived. See `Router.route`."""

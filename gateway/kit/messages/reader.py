@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cache
 from itertools import count, repeat
 from typing import Any, Final, Protocol, cast
@@ -176,6 +176,18 @@ class MessageReader:
             batch.recurrence, self._is_first_scan = Recurrence.PAST, False
         return [batch]
 
+    def adopt(self, old: MessageReader, tags: Collection[str]) -> None:
+        """Continue with the readings and deadlines that the reader before a reload has for `tags`."""
+        states = old._settled_states()
+        for tag, row in self._compiled.rows.items():
+            if tag in tags and (old_row := old._compiled.rows.get(tag)) is not None:
+                state = self._states[row] = states[old_row]
+                if state.due_ns != NEVER_NS:
+                    state.due_ns += self._stale_after[row] - old._stale_after[old_row]
+                if old_row in old._problems:
+                    self._problems[row] = old._problems[old_row]
+                self._newest_ns, self.deadline_ns = max(self._newest_ns, old._newest_ns), 0
+
     def has_own_time(self, record: Any, received_ns: int) -> bool:
         """Return whether a record has one device time for all its values."""
         if self._time_path is None or self._compiled.has_items:
@@ -209,8 +221,8 @@ class MessageReader:
                 continue
             state.due_ns = NEVER_NS
             self.values_expired += 1
-            is_missing = self._has_messages and not state.read_ns
-            quality = MISSING.quality if is_missing else _EXPIRED
+            never_came = MISSING.quality if self._has_messages else q.OVERDUE
+            quality = _EXPIRED if state.read_ns else never_came
             if state.quality in {COMM_LOST, quality}:
                 continue
             state.value, state.quality = None, quality
@@ -356,7 +368,7 @@ class MessageReader:
         """Return all tags of a polled layout. Those that the response lacks keep their times."""
         states = self._states
         for state in states:
-            if state.quality in {COMM_LOST, _NOT_YET_READ}:
+            if state.quality in {COMM_LOST, _NOT_YET_READ, q.OVERDUE}:
                 state.quality = MISSING.quality
         times = tuple([None if state.value is None else state.source_ns for state in states])
         is_first, self._is_first_scan = self._is_first_scan, False

@@ -196,6 +196,7 @@ class Hub:
         self._intermediates.configure(plan.intermediate_ns)
         self._convert(plan.expressions)
         self.supplied = plan.supplied
+        self._keep_readings(plan.image, plan.kept_tags)
         self._connect(plan.streams, plan.image, plan.history)
         if plan.last_values is not None:
             self.last_values.configure(plan.last_values, self.image, self._reports.feeds)
@@ -210,6 +211,21 @@ class Hub:
     def _convert(self, expressions: Mapping[Layout, BlockExpressions]) -> None:
         self._conversions.configure(expressions)
         self.reroute()
+
+    def _keep_readings(self, image: Image, tags: Mapping[str, Collection[str]]) -> None:
+        """Give new layouts the readings of unchanged tags. Receivers have them, so nothing is reported."""
+        for snapshot in image.snapshots():
+            layout = snapshot.layout
+            if not (names := tags.get(layout.device)) or self.image.has(layout):
+                continue
+            moves: dict[Layout, dict[int, int]] = {}
+            for old, old_column, column in self.image.predecessors(layout):
+                point = layout.points[column]
+                if point.tag in names and point.name not in self._manual.values:
+                    moves.setdefault(old, {})[old_column] = column
+            for old, columns in moves.items():
+                image.copy_readings(self.image.snapshot(old), layout, columns)
+                self._deadbands.move(old, layout, columns)
 
     def _connect(
         self, streams: Iterable[tuple[Stream, Sequence[Subscriber]]], image: Image, history: str = ""

@@ -26,6 +26,7 @@ class HubPlan(msgspec.Struct, frozen=True, kw_only=True):
     """What the stages need to know of a configuration."""
 
     image: Image  # empty; it takes over the values of the previous one
+    kept_tags: Mapping[str, Collection[str]] = {}  # by device; see `KeepingLink`
     streams: Iterable[tuple[Stream, Sequence[Subscriber]]] = ()
     history: str = ""  # see `StreamReports.connect`
     supplied: Collection[Layout] = ()  # see `CompiledSite.supplied`; each batch is independent

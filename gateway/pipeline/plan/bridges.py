@@ -170,7 +170,7 @@ def _pauses(model: DeviceBridge, source: Tag) -> frozenset[q.Quality]:
     """Return the qualities that a source such as a button has between two equal commands."""
     if not source.is_message_field:
         return frozenset()
-    silent = frozenset({q.BAD | q.STALE})
+    silent = frozenset({q.BAD | q.STALE, q.OVERDUE})
     if model.events != "every":  # a device may announce its state whenever it connects
         return silent
     return silent | {q.BAD | q.COMM_LOST, q.BAD | q.NOT_YET_READ, q.UNCERTAIN | q.STALE}

@@ -27,6 +27,7 @@ from gateway.core.driver import (
     CompiledLink,
     CompiledServer,
     IgnoringLink,
+    KeepingLink,
     LinkDriver,
     ScheduledLink,
     SourceFilteringLink,
@@ -56,6 +57,7 @@ from gateway.pipeline.plan.presentation import (
     is_same_to_driver,
     keeps_identities,
     unchanged_devices,
+    unchanged_tags,
     with_current_labels,
     with_current_uids,
 )
@@ -465,7 +467,11 @@ def _reuse(link: Link, site: Site, spec: LinkSpec) -> CompiledLink | None:
     if not devices and site.disabled_devices_of(spec.name):
         return None
     adapting = parts.with_scans(site.scans) if isinstance(parts, ScheduledLink) else parts
-    adapted = adapting.with_devices(devices, unchanged_devices(before[0], devices))
+    unchanged = unchanged_devices(before[0], devices)
+    adapted = adapting.with_devices(devices, unchanged)
+    keeping: object = adapted
+    if isinstance(keeping, KeepingLink):
+        keeping.kept_tags = unchanged_tags(before[0], [new for new in devices if new.name not in unchanged])
     return None if adapted is None else _ignoring_disabled(adapted, site)
 
 

@@ -26,6 +26,24 @@ def unchanged_devices(before: Iterable[DeviceSpec], now: Iterable[DeviceSpec]) -
     return {new.name for new in now if new.name in known and _is_same_device(known[new.name], new)}
 
 
+def unchanged_tags(before: Iterable[DeviceSpec], now: Iterable[DeviceSpec]) -> dict[str, set[str]]:
+    """Return the tags, by device, that are read and converted as before, whatever happened to the others."""
+    known = {device.name: device for device in before}
+    return {
+        new.name: {tag for tag in new.tags if tag in old.tags and _is_same_tag(old, new, tag)}
+        for new in now
+        if (old := known.get(new.name)) is not None and _bare_device(old) == _bare_device(new)
+    }
+
+
+def _is_same_tag(before: DeviceSpec, now: DeviceSpec, name: str) -> bool:
+    if before.uids.identity(before.name, name) != now.uids.identity(now.name, name):
+        return False
+    old, new = before.tags[name], now.tags[name]
+    is_converted_alike = (old.model.expr, old.model.convert) == (new.model.expr, new.model.convert)
+    return is_converted_alike and (old == new or _bare_tag(old) == _bare_tag(new))
+
+
 def _is_same_device(before: DeviceSpec, now: DeviceSpec) -> bool:
     if before == now:
         return True

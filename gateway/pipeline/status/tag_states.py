@@ -24,6 +24,7 @@ TagStates: TypeAlias = dict[Layout, list[TagState]]
 """The state of each column. Layouts whose tags are all good may be absent."""
 
 _UNREAD: Final = q.BAD | q.NOT_YET_READ
+_UNREPORTED: Final = frozenset({q.NOT_YET_READ, q.STALE, q.NOT_YET_READ | q.STALE})
 _INVALID: Final = q.BAD | q.INVALID
 _NO_ADDRESS: Final = q.BAD | q.NO_SUCH_ADDRESS
 _NOT_CURRENT: Final = q.COMM_LOST | q.NOT_YET_READ | q.STALE
@@ -58,7 +59,7 @@ class TagAssessor:
                     states[layout][column] = TagState.FAULT
         for layout, column in filter(None, starmap(self._hub.image.place, self.inputs.write_only)):
             quality = reading_of(self._hub.image.snapshot(layout), column).quality
-            if layout in states and quality & ~q.LEVEL_MASK in {q.NOT_YET_READ, q.STALE}:
+            if layout in states and quality & ~q.LEVEL_MASK in _UNREPORTED:
                 states[layout][column] = TagState.WRITE_ONLY
         for name, (_value, quality) in self._hub.manual_values.items():
             if (position := self._position(name)) is not None and position[0] in states:

@@ -30,7 +30,7 @@ from gateway.core.health.components import Component, ComponentState
 from gateway.core.health.metrics import MetricFamily, MetricSample
 from gateway.core.health.rates import RATE_SAMPLES, Rates, StateTimes
 from gateway.core.point import Layout
-from gateway.core.quality import BAD, COMM_LOST, DEVICE_FAILURE, INVALID, NOT_YET_READ, Quality
+from gateway.core.quality import BAD, COMM_LOST, DEVICE_FAILURE, INVALID, Quality, is_awaited
 from gateway.core.service import MonitoredPart
 from gateway.pipeline.flow.values.image import Image
 from gateway.pipeline.plan.compiled import CompiledSite, Link
@@ -358,7 +358,7 @@ def lost_devices(report: LinkReport, layouts: Iterable[Layout], image: Image) ->
         if layout.device in lost and image.has(layout):
             quality = image.snapshot(layout).quality
             qualities = (quality,) if isinstance(quality, int) else quality
-            if not all(bits & (COMM_LOST | NOT_YET_READ) for bits in qualities):
+            if not all(bits & COMM_LOST or is_awaited(bits) for bits in qualities):
                 lost.remove(layout.device)
     return lost
 
@@ -371,7 +371,7 @@ def _bad_tags(report: LinkReport, layouts: Iterable[Layout], image: Image) -> It
             quality = image.snapshot(layout).quality
             qualities = (quality,) * len(layout) if isinstance(quality, int) else quality
             for tag, column in layout.index.items():
-                if qualities[column] & BAD and not qualities[column] & (COMM_LOST | NOT_YET_READ):
+                if qualities[column] & (BAD | COMM_LOST) == BAD and not is_awaited(qualities[column]):
                     yield f"{layout.device}/{tag}"
 
 

@@ -27,7 +27,7 @@ def test_unchanged_device_keeps_its_deadline(tmp_path):
             assert disk.history("tank/level") == [(1, q.GOOD), (None, q.BAD | q.STALE)]
             assert disk.history("old/level") == disk.history("new/level") == []
             await asyncio.sleep(50)
-            assert disk.history("new/level") == [(None, q.BAD | q.STALE)]
+            assert disk.history("new/level") == [(None, q.OVERDUE)]
 
     in_virtual_time(main)
 

@@ -133,7 +133,7 @@ def test_a_missing_field_keeps_its_value_until_it_is_stale():
 def test_a_tag_that_never_arrives_becomes_bad():
     silent, partial = Rig(), Rig()
     partial.read(30, {"a": 1})
-    assert silent.expire(60) == {"a": STALE, "b": STALE}
+    assert silent.expire(60) == dict.fromkeys("ab", (None, "bad/stale+not-yet-read"))
     assert partial.expire(60) == {"b": (None, "bad/no-such-address")}
 
 

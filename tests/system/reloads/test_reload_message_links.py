@@ -66,7 +66,7 @@ def test_webhook_keeps_its_connection_and_never_returns_to_an_older_record(make_
         assert post(client, "removed", 2) == 404
     assert gateway.points()["kept/v"]["time"] == before["time"]
     assert [shown(gateway, name) for name in ("kept", "added")] == [(1, "good"), (2, "good")]
-    assert shown(gateway, "changed") == (None, "bad/not-yet-read")
+    assert shown(gateway, "changed") == (1, "good")
 
     config["links"]["web"]["max_rate"] = 77
     reload(gateway, config, restarts=1)
@@ -79,7 +79,7 @@ def test_webhook_keeps_its_connection_and_never_returns_to_an_older_record(make_
             assert shown(gateway, name) == (98, "good")
     gateway.stop()
     assert published(gateway, "kept") == [(1, "good"), (None, "bad/not-yet-read"), (98, "good"), (98, "good")]
-    assert published(gateway, "changed")[:3] == [(1, "good"), (None, "bad/not-yet-read"), (99, "good")]
+    assert published(gateway, "changed")[:3] == [(1, "good"), (99, "good"), (None, "bad/not-yet-read")]
 
 
 @pytest.mark.interop
@@ -117,7 +117,7 @@ def test_mqtt_link_adopts_devices_and_patterns_without_reconnecting(tmp_path, ma
         devices["changed"]["tags"] = devices["off"]["tags"] = MORE_TAGS
         config["devices"] = devices | {"added": device("z/added"), "new": device("y/+")}
         reload(gateway, config, restarts=0)
-        for name in ("added", "changed", "new-found"):  # from their retained messages
+        for name in ("added", "new-found"):  # from their retained messages
             await_value(name, 1, "uncertain/stale")
         link = gateway.link("sensors")
         assert "offline" in next(one["reason"] for one in link["devices"] if one["name"] == "off")
@@ -128,7 +128,7 @@ def test_mqtt_link_adopts_devices_and_patterns_without_reconnecting(tmp_path, ma
         assert link["reconnects_total"] == 0
         gateway.stop()
     assert published(gateway, "kept") == [(1, "good"), (2, "good")]
-    assert published(gateway, "changed") == [(1, "good"), (None, "bad/not-yet-read"), (1, "uncertain/stale")]
+    assert published(gateway, "changed") == [(1, "good")]
 
 
 @pytest.mark.integration

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.alarms import REMOVED_COMMENT, AlarmPriority, AlarmState
-from gateway.core.quality import BAD, BLOCKED, NOT_YET_READ, Quality
+from gateway.core.quality import BAD, BLOCKED, NOT_YET_READ, Quality, is_awaited
 from gateway.features.alarms.evaluation.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.evaluation.flood import FloodCounter
 
@@ -176,7 +176,7 @@ class AlarmRegister:
         difference = alarm.state.quality ^ reading.quality
         is_shown = not (difference if reading.is_undecided else difference & (BAD | BLOCKED))
         if alarm.resumed is not None and alarm.state.is_active:  # receivers have the previous run's quality
-            is_shown = is_shown and bool(reading.quality & NOT_YET_READ)
+            is_shown = is_shown and is_awaited(reading.quality)
         if alarm.is_listed and not is_shown:
             self._set_quality(alarm, reading.quality, now)
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.core.batch import Batch, BatchKind
 from gateway.core.point import Layout, Value
-from gateway.core.quality import NOT_YET_READ
+from gateway.core.quality import is_awaited
 from gateway.pipeline.flow.calculated.instants import Instant
 from gateway.pipeline.flow.calculated.slots import Slots
 from gateway.pipeline.flow.reporting.batch_rows import picker
@@ -51,7 +51,7 @@ class ResultBlock:
         else:
             values, quality = pick(slots.values), pick(slots.qualities)
         if not self.has_published:
-            if all(tag_quality & NOT_YET_READ for tag_quality in quality):
+            if all(map(is_awaited, quality)):
                 return None
             self.has_published = True
         times = pick(slots.source_ns) if slots.has_times else ()

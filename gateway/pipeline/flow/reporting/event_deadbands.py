@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -95,6 +95,11 @@ class EventDeadbands:
             if (held := pending.get(column)) is not None:
                 value: Any = held.batch.values[held.row]
                 held.low, held.high = min(held.low, value), max(held.high, value)
+
+    def move(self, old: Layout, new: Layout, columns: Mapping[int, int]) -> None:
+        """Let the next reading pass for each point whose suppressed value moves to a new layout."""
+        for column in columns.keys() & self.pending.get(old, {}).keys():
+            self.pending.setdefault(new, {})[columns[column]] = None
 
     def reload(self, exists: Callable[[Layout], bool]) -> None:
         """Discard the state of removed layouts. New receivers start with the current values."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from gateway.core.batch import Batch
+from gateway.core.batch import Batch, columns_of
 from gateway.core.matching.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.core.snapshot import LatestReading, Snapshot, View, reading_of
@@ -46,6 +46,17 @@ class Image:
             elif other.change:
                 other._copy_good_values(slot)
         self.change = max(self.change, other.change)
+
+    def copy_readings(self, old: Snapshot, layout: Layout, columns: Mapping[int, int]) -> None:
+        """Copy readings with their times from another image. `columns` maps its columns to `layout`'s."""
+        view = old.view()
+        for batch in old.current_batches(columns):
+            old_columns = columns_of(batch)
+            if isinstance(doubts := view.time_quality, tuple):
+                doubts = tuple([doubts[column] for column in old_columns])
+            batch.layout, batch.time_quality = layout, doubts
+            batch.columns = tuple([columns[column] for column in old_columns])
+            self.update(batch)
 
     def _copy_good_values(self, target: Snapshot) -> None:
         new = target.layout
