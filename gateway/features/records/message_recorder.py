@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Collection
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -21,6 +22,7 @@ from gateway.core.formatting import first_few
 from gateway.core.point import Value
 from gateway.core.ports import Receipt
 from gateway.features.records.fresh_read import Sample
+from gateway.features.records.held_messages import HeldMessages
 from gateway.features.records.message_values import ABSENT, MANUAL, UNCONFIRMED, MessageValues
 from gateway.features.records.plan import Column, RecordPlan, Source
 from gateway.features.records.progress import Progress
@@ -49,9 +51,14 @@ class WaitingRecord(msgspec.Struct, eq=False, kw_only=True):
     since_ns: int  # monotonic
     time_ns: int | None  # the message's own time
     later: Collection[int] = ()  # the fields whose values are not from the time of the message
+    calculating: set[int] = set()  # the fields that have had to wait for their calculation
     identity: bytes = b""  # set once the trigger file may have it
     is_withheld: bool = False  # a restart may store it again, so it is not sent before it is on disk
     may_repeat: bool = False
+
+    def put(self, index: int, sample: Sample) -> None:
+        """Set the value of a field."""
+        self.samples[index] = sample.degraded(UNCONFIRMED) if index in self.later else sample
 
 
 class MessageRecorder:
@@ -66,7 +73,8 @@ class MessageRecorder:
         self._ports: Final = ports
         self._file: Final[TriggerFile] = ports.triggers
         self._state: Final = self._initial_state(saved)
-        self._values: Final = MessageValues(plan, ports.reader.settled, saved.known if saved else {})
+        self._messages: Final = HeldMessages(plan, ports.reader, self._process)
+        self._values: Final = MessageValues(plan, self._messages, saved.known if saved else {})
         self._polled: Final = [column for column in self._values.reads if column.layout not in plan.pushed]
         self._key: Final = f"waiting {plan.spec.name}"  # of the last saved record that the journal has
         self._waiting: Final = deque(map(self._restore, self._unstored(saved.waiting if saved else [])))
@@ -169,6 +177,9 @@ class MessageRecorder:
 
     def on_message(self, message: Message) -> list[Receipt]:
         """Process a message of one of the plan's `pushed` layouts. Implements `Observer`."""
+        return [self._messages.add(message)]
+
+    def _process(self, message: Message) -> Receipt:
         samples, trigger = self._values.take(message), self._trigger_in(message)
         if trigger is not None and self._fires(trigger, message, samples):
             self._begin(message, samples, trigger)
@@ -179,7 +190,7 @@ class MessageRecorder:
             self._store_ready()
         finally:
             self._is_in_message = False
-        return [self._file.receipt]  # also for a repeat of a message whose record is not on disk yet
+        return self._file.receipt  # also for a repeat of a message whose record is not on disk yet
 
     def _supplement(self, message: Message, samples: dict[Column, Sample], trigger: Sample | None) -> None:
         """Use a message that does not fire for the last record, or for a trigger that arrives with it."""
@@ -198,7 +209,7 @@ class MessageRecorder:
         if not any(read.layout is message.layout and read.number in message.fields for read in trigger.reads):
             return None
         if not message.is_past:
-            return self._ports.reader.settled(trigger.column)
+            return self._ports.reader.current(trigger.column)
         sample = self._values.of_message(trigger, message)
         if sample is None:
             self.progress.miss(f"{self.plan.spec.trigger} cannot be calculated for a message that came late")
@@ -288,6 +299,7 @@ class MessageRecorder:
         self._file.count_waiting(1)
         if None in record.samples:
             record.is_withheld = True
+            self._file.save()
             self._wake.set()
 
     def _may_repeat_state(self, message: Message, trigger: Sample) -> bool:
@@ -313,8 +325,19 @@ class MessageRecorder:
         """Give a record the device values that it lacks. None is ever replaced."""
         record.inputs = samples | record.inputs
         for index, field in enumerate(self.plan.fields):
-            if record.samples[index] is None and (sample := self._values.of_inputs(field, record.inputs)):
-                record.samples[index] = sample.degraded(UNCONFIRMED) if index in record.later else sample
+            if record.samples[index] is not None or index in record.calculating:
+                continue
+            if isinstance(sample := self._values.of_inputs(field, record.inputs), asyncio.Future):
+                record.calculating.add(index)
+                sample.add_done_callback(partial(self._on_calculated, record, index))
+            elif sample is not None:
+                record.put(index, sample)
+
+    def _on_calculated(self, record: WaitingRecord, index: int, value: asyncio.Future[Sample]) -> None:
+        record.put(index, value.result())
+        self._store_ready()
+        self._ports.hub.commit_soon()
+        self._wake.set()
 
     def _close(self) -> None:
         """Stop waiting for further messages for the last record."""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from gateway.core import quality as q
 from gateway.core.point import Value
 from gateway.features.records.fresh_read import Sample
+from gateway.features.records.held_messages import HeldMessages
 from gateway.features.records.plan import Column, RecordPlan, Source
 from gateway.pipeline.flow.streams.messages import Message, newest_time
 
@@ -24,13 +26,14 @@ class MessageValues:
     def __init__(
         self,
         plan: RecordPlan,
-        current: Callable[[Column], Sample],
+        held: HeldMessages,
         known: Mapping[str, tuple[Value, int, int]],
     ) -> None:
         """`known` is the result of `known` in an earlier run."""
         self.reads: Final = tuple(dict.fromkeys(column for field in plan.fields for column in field.reads))
         self._plan: Final = plan
-        self._current: Final = current
+        self._current: Final = held.current
+        self._awaited: Final = held.awaited
         # The last changes with their times, of tags whose device omits unchanged values.
         self._changes: Final[dict[Column, deque[tuple[int, Sample]]]] = {
             column: deque(maxlen=_CHANGES_KEPT) for column in self.reads if column.layout in plan.lasting
@@ -83,9 +86,13 @@ class MessageValues:
         ):
             return None
         field = message.calculated.get(layout, {}).get(number)
-        return self._current(source.column) if field is None else Sample(field.value, field.quality)
+        if field is not None:
+            return Sample(field.value, field.quality)
+        return self._current(source.column) if message.is_past or not self._awaited(source.column) else None
 
-    def of_inputs(self, source: Source, inputs: Mapping[Column, Sample]) -> Sample | None:
+    def of_inputs(
+        self, source: Source, inputs: Mapping[Column, Sample]
+    ) -> Sample | asyncio.Future[Sample] | None:
         """Return a tag's value for these device values, or None if one is still awaited."""
         if not all(column in inputs for column in source.reads):
             return None
@@ -97,4 +104,4 @@ class MessageValues:
                 return inputs[column]
             if column.layout in self._plan.pushed and self._current(column).value != value:
                 return ABSENT  # it has been calculated from a later message
-        return self._current(source.column)
+        return self._awaited(source.column) or self._current(source.column)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from gateway.aio.tasks.waiting import wait_at_most
@@ -79,10 +79,23 @@ class Reader:
         reading = reading_of(self._hub.image.snapshot(column.layout), column.number)
         return Sample(reading.value, reading.quality)
 
-    def settled(self, column: Column) -> Sample:
-        """Like `current`, but first calculate a tag that waits for further events. Not for watchers."""
-        self._hub.derived.end_pending_instants(column.point.name)
-        return self.current(column)
+    def time_ns(self, column: Column) -> int | None:
+        """Return the device's time of that value, if it has one."""
+        return reading_of(self._hub.image.snapshot(column.layout), column.number).source_time_ns
+
+    def call_when_calculated(self, column: Column, callback: Callable[[], None], time_ns: int | None) -> bool:
+        """As `PendingInstants.call_when_calculated`."""
+        engine = self._hub.derived.calculated
+        return engine is not None and engine.pending.call_when_calculated(
+            column.point.name, callback, time_ns
+        )
+
+    def awaited(self, column: Column) -> asyncio.Future[Sample] | None:
+        """Return a tag's value after the events so far, or None unless the tag still waits for others."""
+        if not self.call_when_calculated(column, lambda: value.set_result(self.current(column)), None):
+            return None
+        value: asyncio.Future[Sample] = asyncio.get_running_loop().create_future()
+        return value
 
     async def read(
         self,
@@ -119,11 +132,20 @@ class Reader:
                 await self._wait(read, timeout_ns, wake, is_wanted, is_extended=not limits_whole_read)
                 if on_overdue is None or read.is_complete or read.awaits_reports or not is_wanted():
                     break
-                await on_overdue(self._result(read, sources, columns, timeout_ns).failure)
+                await on_overdue(self._result(read, {}, sources, columns, timeout_ns).failure)
         finally:
             for unwatch in watches:
                 unwatch()
-        return self._result(read, sources, columns, timeout_ns) if is_wanted() else None
+        others = await self._calculated(sources) if is_wanted() else {}
+        return self._result(read, others, sources, columns, timeout_ns) if is_wanted() else None
+
+    async def _calculated(self, sources: Sequence[Source]) -> dict[Column, Sample]:
+        """Return the values of the tags that are not read themselves, after the events so far."""
+        samples = {s.column: self.current(s.column) for s in sources if s.column not in s.reads}
+        awaited = {column: value for column in samples if (value := self.awaited(column)) is not None}
+        if awaited:
+            await asyncio.wait(awaited.values())
+        return samples | {column: value.result() for column, value in awaited.items()}
 
     def _begin(self, columns: list[Column], since: Moment, lasting: Collection[Layout]) -> FreshRead:
         of_device = {column.layout.device: column for column in columns}
@@ -183,7 +205,12 @@ class Reader:
             self._devices.read_now(device)
 
     def _result(
-        self, read: FreshRead, sources: Sequence[Source], columns: list[Column], timeout_ns: int
+        self,
+        read: FreshRead,
+        others: Mapping[Column, Sample],
+        sources: Sequence[Source],
+        columns: list[Column],
+        timeout_ns: int,
     ) -> ReadResult:
         failures: dict[str, str] = {}
         missing: dict[Column, Sample] = {}
@@ -196,7 +223,8 @@ class Reader:
         samples: list[Sample] = []
         for source in sources:
             absent = [missing[column] for column in source.reads if column in missing]
-            sample = absent[0] if absent else self._sample(read, source)
+            known = read.samples if source.column in source.reads else others
+            sample = absent[0] if absent else known.get(source.column) or self.current(source.column)
             if source.reads and (sample.has_invalid_part or not sample.is_current):
                 failures.setdefault(source.column.point.name, f"is {q.describe(sample.quality)}")
             samples.append(Sample(sample.value, q.of_value(sample.quality)))
@@ -207,8 +235,3 @@ class Reader:
             for source, sample in zip(sources, samples, strict=True)
         )
         return ReadResult(tuple(samples), ", ".join([*texts[:_NAMED_MAX], *more]), is_final)
-
-    def _sample(self, read: FreshRead, source: Source) -> Sample:
-        """Return a device tag's new value, or what the hub has calculated from such values."""
-        is_read_itself = source.column in source.reads
-        return read.samples[source.column] if is_read_itself else self.settled(source.column)

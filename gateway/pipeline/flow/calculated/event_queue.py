@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -42,6 +42,7 @@ class EventInstant(msgspec.Struct):
     checked: int = 0  # how many of the first `JointEvents.reported` are known not to be awaited
     others: set[int] = set()  # the further slots that it has changed
     dependants: Dependants | None = None  # what it triggers, if it is another reading
+    callbacks: list[Callable[[], None]] = []  # called once its results have been put
 
     def accepts(self, events: Iterable[Event]) -> bool:
         """Return whether events belong to it."""

@@ -198,6 +198,18 @@ class PendingInstants:
         joint = tag.events if (tag := self._network.named.get(name)) else None
         return {time_ns for each in joint.queue for time_ns in each.read.values()} if joint else set()
 
+    def call_when_calculated(self, name: str, callback: Callable[[], None], time_ns: int | None) -> bool:
+        """Call back once a tag is calculated for its events up to a device time, or for all so far.
+
+        Return False, and never call back, if that is so already.
+        """
+        tag = self._network.named.get(name) if self.open else None
+        for each in reversed(tag.events.queue) if tag and tag.events and not tag.has_own_scan else ():
+            if time_ns is None or any(at_ns <= time_ns for at_ns in each.read.values()):
+                each.callbacks.append(callback)
+                return True
+        return False
+
     def end_if(self, is_wanted: Callable[[CalculatedTag], object]) -> Iterator[Batch]:
         """Yield the results of the pending instants of the tags that pass a test."""
         return self.end([joint for joint in self.open if any(map(is_wanted, joint.tags))])
@@ -220,6 +232,7 @@ class PendingInstants:
 
     def _calculate(self, joints: Sequence[JointEvents]) -> Iterator[Batch]:
         read, later, blocks, instant = dict[int, int](), set[int](), set[ResultBlock](), None
+        callbacks: list[Callable[[], None]] = []
         for joint in joints:
             if joint.instant is None or _preceding(joint):
                 continue
@@ -238,9 +251,12 @@ class PendingInstants:
             self._note_unsaved(joint)
             later.update(earlier)
             blocks.update(dependants.blocks)
+            callbacks += first.callbacks
         for result in self.report(sorted(blocks, key=ORDER), instant) if instant is not None else ():
             self.date(result, read, later)
             yield result
+        for callback in callbacks:
+            callback()
 
     def _keep_totals(self, joint: JointEvents, first: EventInstant, dependants: Dependants) -> None:
         """Keep the totals that an instant is about to change, for the groups that have yet to reach it."""

@@ -16,14 +16,8 @@ figures:
   so they are however far apart they arrive:
     status: exempt
     risk: wrong
-    when: "Events with the same time are calculated one after the other if they arrive further apart than the tag has [learned to wait](../connect/tags.md#when-a-tag-is-calculated) since the start, which is at most 1 s. A sum or group signal then shows the state between them as good."
+    when: "Events with the same time are calculated one after the other if they arrive further apart than the tag has [learned to wait](../connect/tags.md#when-a-tag-is-calculated) since the start, which is at most 1 s. A sum or group signal then shows the state between them as good, and can trigger a record."
     remedy: "Give the alarm an `on_delay`. Send a device's values that belong together in one message."
     why: "no event says that another will follow, and a longer wait would delay alarms"
   so they are if a scan, a response, a replay or an inner total comes between them: {status: done, proof: [tests/pipeline/flow/calculated/test_whole_instants.py]}
-  so they are if a record reads the tag:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "A triggered record that reads such a tag, or has it as its trigger, ends the wait for such events."
-    remedy: "Put the tag's inputs into the record instead."
-    why: "a record takes its values at once, and has no place in the queue of instants"
+  so they are if a record reads the tag, or has it as its trigger: {status: done, proof: [tests/features/records/test_waiting_tags.py]}

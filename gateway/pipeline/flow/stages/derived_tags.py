@@ -365,10 +365,10 @@ class DerivedTags:
         if self.calculated is not None:
             self.calculated.begin_stop()
 
-    def end_pending_instants(self, name: str | None = None) -> None:
-        """Put the results that wait for further events of the same time: all, or those of one tag."""
+    def end_pending_instants(self) -> None:
+        """Put the results that wait for further events of the same time."""
         if self.calculated is not None and self.calculated.pending.open:
-            self._put(self.calculated.pending.end_if(lambda tag: name in {None, tag.point.shown.point.name}))
+            self._put(self.calculated.pending.end(self.calculated.pending.open))
             self._after_calculation()
 
     def finish_replays(self) -> None:
