@@ -157,11 +157,12 @@ a redundant pair:
   the voter of a busy pair writes almost nothing: {status: todo, kind: defect, why: "records need a committed mark every second"}
   a pair has one set of totals, windows and alarm states: {status: done, proof: [tests/features/redundancy/test_pair_figures.py, tests/simulation/gateway/test_pair_stories.py]}
   a pair shares sliding windows, and finished spans that are open for late values: {status: done, proof: [tests/features/redundancy/test_pair_figures.py, tests/pipeline/windows/test_shared_past.py]}
-  it shares all of them:
-    status: todo
-    kind: defect
+  a late event marks the results that the partner has counted: {status: done, proof: [tests/pipeline/windows/test_late_events_in_a_pair.py]}
+  it shares all of their past:
+    status: exempt
+    why: "the gateways exchange a bounded summary instead of the readings, and whatever it lacks is marked"
     risk: lost
-    when: "The gateways do not share sliding windows of other spans, which are partial until the new gateway has all of these. Nor do they share more than 60 finished spans with `late`. In time that the partner has counted, a late event changes only `min` and `max`."
+    when: "After a takeover, a sliding window of other spans is partial until the new gateway has all of them. A late event in time that the partner has counted corrects only `min` and `max`, and other results are reported again as partial. A correction of a span before the last 60 is partial, and lacks the partner's values."
     remedy: "Use a shared link if the device allows it, so that both gateways read the input."
     proof: [tests/pipeline/windows/test_shared_past.py::test_a_window_of_spans_is_marked_until_the_new_gateway_has_all_of_them]
   totals of spans are uncertain while they may be outdated: {status: done, proof: [tests/features/redundancy/test_pair_figures.py]}

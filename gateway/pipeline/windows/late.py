@@ -64,6 +64,7 @@ from gateway.pipeline.windows.snapshot import Resumption, SharedTag
 
 # delay before a span is republished, because late values arrive in bursts
 REPUBLISH_DELAY_NS: Final = NS_PER_S
+_EXTREMES: Final = frozenset({"min", "max"})
 
 
 class LateGroup(Group):
@@ -207,6 +208,9 @@ class LateGroup(Group):
                 else:
                     own.add_older(self._spans, column, sample)
                 self.needs_backfill |= own.first_ns is not None
+                if self._has_partner_spans and _has_events(batch) and sample.is_device_time:
+                    holds = batch.cause is BatchCause.EVENT or own.filler is sample
+                    self._doubt_partner(column, sample.time_ns, holds=holds)
             if len(self._spans) > 1 and sample.time_ns < self.start_ns:
                 self._changed_ns = min(self._changed_ns, sample.received_ns + REPUBLISH_DELAY_NS)
                 self.next_ns = min(self.next_ns, self._changed_ns)
@@ -423,9 +427,7 @@ class LateGroup(Group):
         """Return whether the partner may know more about a finished span."""
         if any(source in self._of_spans for source in self.plan.sources):
             return False
-        return self._spans[0].start_ns + self.plan.late_ns > self.start_ns or not all(
-            _is_good(span.tags[column]) for span in self._recent()
-        )
+        return self._lacks_spans() or not all(_is_good(span.tags[column]) for span in self._recent())
 
     def past(self, column: int, key: StateKey) -> Past:
         """As `Group.past`."""
@@ -441,20 +443,50 @@ class LateGroup(Group):
         spans, self._has_partner_spans = {span.end_ns: span for span in self._recent()}, True
         for other in reversed(past.spans):
             if other.end_ns <= self._spans[0].start_ns:
-                added = spans[other.end_ns] = self._span(other.start_ns, other.end_ns)
-                added.is_published = True
-                for each, tag in enumerate(added.tags):
-                    tag.published = self._result(added, each, added.end_ns)
-                self._spans.appendleft(added)
+                spans[other.end_ns] = self._add_published(other.start_ns, other.end_ns)
             span = spans.get(other.end_ns)
             if span is None or not span.is_published or _is_good(tag := span.tags[column]):
                 continue
             # Only for an extreme does it not matter if both gateways count a value.
-            is_extreme = self.plan.tags[column].function in {"min", "max"}
+            is_extreme = self.plan.tags[column].function in _EXTREMES
             from_ns = span.start_ns if is_extreme else min(other.counted_until_ns, span.end_ns - 1)
             state = upgrade_state(self._function(column), other.state)
             tag.replace_values(self._values(column, from_ns, span.end_ns), state)
-            tag.published = self._result(span, column, span.end_ns)
+            tag.published, tag.partner_ns = self._result(span, column, span.end_ns), other.counted_until_ns
+        while len(past.spans) == STEPS_PER_WINDOW and self._lacks_spans():  # the partner has further ones
+            self._add_published(*self._every.bounds_ns(self._spans[0].start_ns - 1, self._zone))
+
+    def _lacks_spans(self) -> bool:
+        return self._spans[0].start_ns + self.plan.late_ns > self.start_ns
+
+    def _add_published(self, start_ns: int, end_ns: int) -> Span:
+        """Add an empty span before the others, whose results the partner has published."""
+        span = self._span(start_ns, end_ns)
+        span.is_published = True
+        for column, tag in enumerate(span.tags):
+            tag.published = self._result(span, column, end_ns)
+        self._spans.appendleft(span)
+        return span
+
+    def _doubt_partner(self, column: int, time_ns: int, *, holds: bool) -> None:
+        """Have the partner's results that may lack an event published again, as partial.
+
+        An event that `holds` also replaces the value that the partner has assumed in later spans.
+        """
+        is_extreme = self.plan.tags[column].function in _EXTREMES
+        for span in reversed(self._spans):
+            if span.end_ns <= time_ns:
+                break
+            tag = span.tags[column]
+            if time_ns < tag.partner_ns and (holds if time_ns < span.start_ns else not is_extreme):
+                tag.published, tag.partner_ns = None, 0
+
+
+def _has_events(batch: Batch) -> bool:
+    """Return whether a batch has changes, as opposed to states with the time of their last change."""
+    return batch.cause in {BatchCause.EVENT, BatchCause.HISTORY} and not (
+        batch.is_repeated or batch.is_retained
+    )
 
 
 def _is_good(tag: OpenSpan) -> bool:

@@ -119,6 +119,7 @@ class OpenSpan:
         self.before: State = None  # from a previous run, a partner or the history
         self.is_replaced = False  # `before` contains what was carried
         self.unknown_from_ns = 0  # end of the time that `before` covers
+        self.partner_ns = 0  # up to this time, the partner's published result has counted the input
         self.filled_ns = 0  # time covered by the history
         # the amount, the jumps and `is_in_gap` of each correction of summed meters
         self.corrections: Sequence[tuple[float, int, bool]] = ()

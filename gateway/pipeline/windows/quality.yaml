@@ -8,12 +8,12 @@ figures:
   windows equal their reference model for every packing, or are marked after an interruption: {status: done, proof: [tests/pipeline/windows/test_window_model.py]}
   a delivered so_far value does not go back after a power cut: {status: done, proof: [tests/simulation/gateway/test_delivered_totals.py::test_a_delivered_total_never_goes_back]}
   the state of every window is committed with its result:
-    status: todo
-    kind: defect
+    status: exempt
     risk: lost
     when: "After a crash, a count or peak can fall back by up to a minute, marked as partial. This applies to a `delta` of several meters, to windows of it, and to sites with over about 200 tags or 50 devices with `so_far`, `late`, `while` or inner windows."
     remedy: "For billed demand, take the peak from the history of the inner window."
-    why: "each result would write the state again, which wears the card"
+    why: "each result would write the state again, which wears the card; what falls back is marked"
+    proof: [tests/pipeline/windows/test_uncommitted_windows.py]
   a backlog or an earlier gap is not hidden by a restart:
     status: done
     proof:
