@@ -29,6 +29,7 @@ class LaneIndex:
 
     def __init__(self) -> None:
         self._builders: dict[int, SegmentIndexBuilder] = {}  # unsealed segments, by segment number
+        self._newest = SegmentIndexBuilder()
         self._decoded: OrderedDict[tuple[int, int], SegmentIndex] = OrderedDict()
         self._lock = threading.Lock()
         self._evictions = 0  # cache evictions
@@ -42,7 +43,7 @@ class LaneIndex:
         """Return the index builder that tracks the records appended to a segment."""
         builder = self._builders.get(segment.index)
         if builder is None:
-            builder = self._builders[segment.index] = SegmentIndexBuilder()
+            builder = self._builders[segment.index] = self._newest = self._newest.successor()
         return builder
 
     def visit(self, segment: Segment, entry: SegmentRecord) -> None:

@@ -88,8 +88,11 @@ def parts_spanning(
     first, last = next(firsts, None), next(lasts, None)
     if first is None or last is None:
         return []
-    for place, chunk in _following(segments, last):  # after the clock was set back, they hold in the range
-        if chunk.high_ns >= from_ns or chunk.after[0] not in runs or runs[chunk.after[0]].last_ns <= from_ns:
+    # After the clock was set back, the following values hold in the range, or end those that do.
+    epochs = {run.epoch for run in runs.values() if run.last_ns > from_ns}
+    epochs.add(segments[last[0]][1].chunks[last[1]].after[0])
+    for place, chunk in _following(segments, last):
+        if chunk.high_ns >= from_ns or chunk.after[0] not in epochs:
             break
         last = place
     parts: list[SegmentPart] = []

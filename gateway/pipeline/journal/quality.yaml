@@ -59,13 +59,7 @@ queries:
   restarts, old events and quiet devices give the same spans in any range: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py, tests/pipeline/journal/columnar/test_events_after_restart.py::test_no_range_changes_a_span_before_or_after_compaction]}
   a span that mixes two periods after the clock was set back is partial: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
   time that the clock has shown twice is marked in any query: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
-  an old event replaces no value after the clock was set back:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the clock was set back, and a device sent an event that was dated well before its arrival, a span near that time can rarely hold this event in place of the tag's value, as good."
-    remedy: "Check the recorded values of that time."
-    why: "which event was current is decided by its time, which assumes that the gateway's clock only advances"
+  an old event replaces no value after the clock was set back: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
   aggregates of a tag that has not changed for longer than keep: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py]}
   consumption is right or marked, from values and from hourly aggregates: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py]}
   functions other than delta on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}
@@ -104,12 +98,7 @@ queries:
     kind: defect
     why: "the last values hold for as long as a live value stays good; see docs/reference/history-queries.md"
   a polled value follows a step of the clock: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py::test_an_unchanged_value_follows_a_step_of_the_clock]}
-  so does a value that is only reported:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If a tag is not polled and has no device time, its last value before a step of the clock holds for its true duration from its own timestamp. Skipped time can then be good, and the time before its next value a gap."
-    remedy: "Keep the clock synchronised, so that it does not step."
+  so does a value that is only reported: {status: done, proof: [tests/pipeline/journal/queries/test_reported_values.py]}
 
 served addresses:
   commands through a pattern wait for the answer to an ambiguous edit: {status: done, proof: [tests/pipeline/delivery/served/test_unanswered_edits.py]}

@@ -75,7 +75,10 @@ class Restarts:
             return gap.started_ns if gap is not None and gap.displaces(sample) else sample.time_ns
         if sample.is_stored:  # the device reports every change, so it also fills the downtime
             return covered_ns
-        return sample.received_ns if gap is None else min(gap.to_ns, sample.received_ns)
+        if gap is None:
+            return sample.received_ns
+        # If the clock was set back, the values of both runs hold, which marks their spans.
+        return max(sample.time_ns, min(gap.started_ns, sample.received_ns))
 
 
 def predates_restart(sample: Sample, downtimes: Downtimes) -> bool:

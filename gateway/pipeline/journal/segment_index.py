@@ -235,6 +235,16 @@ class SegmentIndexBuilder:
         self._first_ns = 0
         self._last_ns = 0
         self._last_monotonic_ns = 0
+        self._earlier_epoch = 0  # that of the last activity, while that is in an earlier segment
+        self._held_ns = NO_TIME[1]  # the clock was set back from this time before the first chunk
+
+    def successor(self) -> SegmentIndexBuilder:
+        """Return the builder of the next segment, which notices a step of the clock between the two."""
+        new = SegmentIndexBuilder()
+        new._earlier_epoch = self._epoch or self._earlier_epoch
+        new._last_ns, new._last_monotonic_ns = self._last_ns, self._last_monotonic_ns
+        new._held_ns = self._held_ns if self._open is None else NO_TIME[1]
+        return new
 
     def add_batch(
         self,
@@ -264,7 +274,7 @@ class SegmentIndexBuilder:
         if undated is not None or (chunk is not None and chunk[4] is not None):
             self._add_undated(offset, after, span, undated)
         elif chunk is None:
-            self._open = (offset, after, *span, None)
+            self._open = (offset, after, span[0], max(span[1], self._held_ns), None)
         elif offset - chunk[0] < CHUNK_BYTES:
             if span[0] < chunk[2] or span[1] > chunk[3]:
                 self._open = (chunk[0], chunk[1], min(chunk[2], span[0]), max(chunk[3], span[1]), None)
@@ -356,14 +366,16 @@ class SegmentIndexBuilder:
 
     def record_activity(self, epoch: int, wall_ns: int, monotonic_ns: int) -> None:
         """Record that the gateway was running at wall-clock time `wall_ns`. `monotonic_ns` may be 0."""
+        is_same_run = epoch == (self._epoch or self._earlier_epoch)
+        if is_same_run and (by_ns := self._set_back_ns(wall_ns, monotonic_ns)):
+            # The values have held until then, so a query for the repeated time must read this chunk.
+            if (chunk := self._open) is None:
+                self._held_ns = max(self._held_ns, wall_ns + by_ns)
+            elif chunk[4] is None:
+                self._open = (*chunk[:3], max(chunk[3], wall_ns + by_ns), None)
         if epoch != self._epoch:
             self._runs = self._all_runs()
             self._epoch, self._first_ns = epoch, wall_ns
-        elif (
-            (chunk := self._open) and chunk[4] is None and (by_ns := self._set_back_ns(wall_ns, monotonic_ns))
-        ):
-            # Its values have held until then, so a query for the repeated time must read it.
-            self._open = (*chunk[:3], max(chunk[3], wall_ns + by_ns), None)
         self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
 
     def _set_back_ns(self, wall_ns: int, monotonic_ns: int) -> int:

@@ -86,6 +86,19 @@ class Repetitions:
         points, times = batch.layout.points, (batch.received_ns, batch.monotonic_ns)
         self._changed.update((points[column].name, times) for column in batch.columns or ())
 
+    def follow_step(self, snapshot: Snapshot, times: tuple[int, int], *, corrected_ns: int) -> set[int]:
+        """Date the values without a device time at a step of the clock, and return their columns.
+
+        The history corrects the times of values up to the monotonic `corrected_ns` itself.
+        """
+        view, columns = snapshot.view(), set[int]()
+        for column in range(len(snapshot.layout)):
+            reading = reading_of(view, column)
+            if reading.source_time_ns is None and reading.monotonic_ns > corrected_ns:
+                self._changed[reading.point.name] = times
+                columns.add(column)
+        return columns
+
     def batches(
         self, snapshot: Snapshot, columns: set[int], *, received_before_ns: int | None
     ) -> Iterator[Batch]:

@@ -166,7 +166,8 @@ class StreamReports:
     def repeat_scans(self, layouts: Collection[Layout] | None, since_ns: int) -> list[Layout]:
         """Like `repeat_in_history`, for the polled layouts that were read since a monotonic time.
 
-        Return the other polled ones. None stands for all layouts.
+        Return the other polled ones. None stands for all layouts, right after a step of the clock. Reported
+        values without a device time are then recorded too, because no reading may follow.
         """
         image, read, unread = self._hub.image, list[Layout](), list[Layout]()
         for layout in self.feeds if layouts is None else layouts:
@@ -174,10 +175,19 @@ class StreamReports:
                 times = image.snapshot(layout).monotonic_ns
                 newest_ns = times if isinstance(times, int) else max(times)
                 (read if newest_ns >= since_ns else unread).append(layout)
+            elif layouts is None and image.has(layout) and self._history:
+                now, corrected_ns = (
+                    (self._clock.wall_ns(), self._clock.monotonic_ns()),
+                    self._hub.unsynchronised_ns,
+                )
+                columns = self._repetitions.follow_step(
+                    image.snapshot(layout), now, corrected_ns=corrected_ns
+                )
+                self._repeat([layout], since_ns, only=columns)
         self._repeat(read, since_ns)
         return unread
 
-    def _repeat(self, layouts: Iterable[Layout], previous_ns: int) -> None:
+    def _repeat(self, layouts: Iterable[Layout], previous_ns: int, only: set[int] | None = None) -> None:
         for layout in layouts if self._history else ():
             feeds = self.feeds[layout]
             if layout.is_of_spans or layout.is_inner or layout in self._hub.supplied:
@@ -188,7 +198,9 @@ class StreamReports:
                 done |= columns
                 stream = ReportStream(Stream(self._history, ReportPolicy(), feed.lane, {}), feed.reporter, ())
                 for batch in self._repetitions.batches(
-                    self._hub.image.snapshot(layout), columns, received_before_ns=before_ns
+                    self._hub.image.snapshot(layout),
+                    columns if only is None else columns & only,
+                    received_before_ns=before_ns,
                 ):
                     self._hub.mark_time(batch)
                     self._sequencer.emit(stream, batch)

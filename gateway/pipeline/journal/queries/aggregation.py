@@ -95,9 +95,9 @@ class LaneAggregation:
 
     def feed(self, series: SeriesTracks) -> Generator[None, None, None]:
         """Feed the lane's samples within the spans to the tracks."""
-        spans, runs, tracks = self._spans, self._runs, series.active
+        runs, tracks = self._runs, series.active
         lane_tracks: dict[str, Track] = {}
-        epoch = first_epoch(runs, spans.from_ns)
+        epoch = self._first_epoch()
         initial = [] if epoch is None else (yield from self._initial_values(epoch))
         yield from self._find_ended(initial)
         yield from self._find_carried(tracks)
@@ -135,6 +135,14 @@ class LaneAggregation:
         if self._last is not None and self._parts:
             self._cache_last_values(self._parts[-1], epoch or 0)
         yield from self._look_ahead(lane_tracks)
+
+    def _first_epoch(self) -> int | None:
+        """Return the first run whose values can hold in the spans, or can make an event in the parts late.
+
+        If its clock was set back, a run has values beyond its end.
+        """
+        epochs = [first_epoch(self._runs, self._spans.from_ns), *(p.chunk.after[0] for p in self._parts[:1])]
+        return min((epoch for epoch in epochs if epoch is not None), default=None)
 
     def _read(self, tracks: Mapping[str, Track]) -> Iterator[SeriesItem]:
         if self._functions:  # they need every sample
