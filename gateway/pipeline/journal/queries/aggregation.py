@@ -99,7 +99,7 @@ class LaneAggregation:
         lane_tracks: dict[str, Track] = {}
         epoch = self._first_epoch()
         initial = [] if epoch is None else (yield from self._initial_values(epoch))
-        yield from self._find_ended(initial)
+        yield from () if epoch is None else self._find_ended(initial, epoch)
         yield from self._find_carried(tracks)
         for sample in initial:
             track = tracks.setdefault(sample.point.name, self._new_track(sample.point))
@@ -225,12 +225,10 @@ class LaneAggregation:
                 }
             )
 
-    def _find_ended(self, initial: list[Sample]) -> Generator[None, None, None]:
-        """Find the values that ended before the spans, if a later run may have events that old."""
+    def _find_ended(self, initial: list[Sample], first: int) -> Generator[None, None, None]:
+        """Find the values that ended before the spans, if a run from `first` on may have older events."""
         from_ns = self._spans.from_ns
-        later = (
-            at for at, gap in self._downtimes.items() if min(gap.to_ns, self._runs[at].last_ns) >= from_ns
-        )
+        later = (at for at, gap in self._downtimes.items() if at >= first and gap.to_ns >= from_ns)
         if (epoch := next(later, None)) is None:
             return
         times = [sample.time_ns for sample in initial if sample.key[0] >= epoch]

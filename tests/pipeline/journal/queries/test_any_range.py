@@ -73,7 +73,7 @@ def test_every_range_matches_the_model(seed: int, monkeypatch: pytest.MonkeyPatc
     [
         *(("slow boot", seed) for seed in (*range(30), 260, 350, 3_100_128)),
         *(("step back", seed) for seed in (10_150, 10_218, 3_100_196, 3_100_233, 3_100_289)),
-        *(("step back", seed) for seed in (4_000_056, 4_000_292, 4_000_426)),
+        *(("step back", seed) for seed in (4_000_056, 4_000_292, 4_000_426, 5_200_268)),
     ],
 )
 def test_a_good_span_has_one_period_although_the_clock_was_set_back(
