@@ -210,7 +210,7 @@ def test_a_waiting_record_of_every_message_survives_a_kill(tmp_path):
         async with running(tmp_path, on="message", match=["tool/serial", "plc/a"]) as line:
             await line.world.parts["plc"].do_goes("silent")
             await line.send({"serial": 1}, wait_s=1.5)
-            assert not (line.session.queue or line.records())
+            assert (line.session.queue, line.records()) == ({}, [])
             await line.restart("kill")
             assert line.values("a") == [(1, None)]
 
