@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Final, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.samples import EPOCHS_SPARE, Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
-from gateway.pipeline.journal.segment_index import ANY_TIME, NO_TIME, Chunk, Run, SegmentIndex
+from gateway.pipeline.journal.segment_index import (
+    ANY_TIME,
+    NO_TIME,
+    SET_BACKS_MAX,
+    Chunk,
+    Run,
+    SegmentIndex,
+    Span,
+)
 
 IndexedSegments: TypeAlias = list[tuple[Segment, SegmentIndex]]
 """The segments of a lane, oldest first, each with its index."""
@@ -170,16 +179,25 @@ def merged_runs(every: Iterable[IndexedSegments]) -> dict[int, Run]:
         for _, segment_index in segments:
             # use the last time, not the highest: the clock may have been set back
             for run in segment_index.runs:
-                first_ns = lane_runs.get(run.epoch, run).first_ns
-                lane_runs[run.epoch] = Run(run.epoch, first_ns, run.last_ns, run.last_monotonic_ns)
+                if (before := lane_runs.get(run.epoch)) is None:
+                    lane_runs[run.epoch] = run
+                else:
+                    steps = (before.set_backs + run.set_backs)[-SET_BACKS_MAX:]
+                    lane_runs[run.epoch] = replace(run, first_ns=before.first_ns, set_backs=steps)
         for epoch, run in lane_runs.items():
             other = runs.get(epoch, run)
             if run.last_monotonic_ns and other.last_monotonic_ns:
                 last = max(run, other, key=attrgetter("last_monotonic_ns", "last_ns"))
             else:
                 last = max(run, other, key=attrgetter("last_ns"))
-            runs[epoch] = msgspec.structs.replace(last, first_ns=min(run.first_ns, other.first_ns))
+            steps = max(run.set_backs, other.set_backs, key=_precision)
+            runs[epoch] = replace(last, first_ns=min(run.first_ns, other.first_ns), set_backs=steps)
     return dict(sorted(runs.items()))
+
+
+def _precision(set_backs: Sequence[Span]) -> tuple[int, int]:
+    """Prefer the busier lane, which has noticed more steps, and each sooner."""
+    return len(set_backs), sum(low_ns - high_ns for low_ns, high_ns in set_backs)
 
 
 def first_epoch(runs: Mapping[int, Run], time_ns: int) -> int | None:

@@ -60,13 +60,7 @@ queries:
   a span that mixes two periods after the clock was set back is partial: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
   time that the clock has shown twice is marked in any query: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
   an old event replaces no value after the clock was set back: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_a_good_span_has_one_period_although_the_clock_was_set_back]}
-  time that two runs have shown is marked although the first has set its clock back:
-    status: todo
-    kind: defect
-    risk: wrong
-    when: "If the clock was set back while the gateway ran, and the gateway restarted within the repeated time, a short query can give a span the values of only one of its two periods, as good."
-    remedy: "Query a range that covers all of the repeated time."
-    why: "the index has only the first and last time of a run, not those before a step"
+  repeated time is marked although a query reads only one of its periods: {status: done, proof: [tests/pipeline/journal/queries/test_any_range.py::test_no_span_is_good_whose_time_the_clock_has_shown_twice]}
   aggregates of a tag that has not changed for longer than keep: {status: done, proof: [tests/runtime/test_history_of_quiet_tags.py]}
   consumption is right or marked, from values and from hourly aggregates: {status: done, proof: [tests/pipeline/journal/queries/test_monthly_bill.py]}
   functions other than delta on expired values: {status: exempt, why: "they need the recorded values; the query is rejected with the earliest possible start"}

@@ -22,6 +22,9 @@ from gateway.disk.segment import Scanner, Segment
 
 CHUNK_BYTES: Final = 1 << 18  # 64 chunks in a segment of the default size
 STEP_NS: Final = NS_PER_S  # a larger gap between wall clock and monotonic time means that the clock was set
+SET_BACKS_MAX: Final = (
+    32  # the last steps of one run; a query notices earlier ones in the records that it reads
+)
 _ENTRY_READ_BYTES: Final = 4096  # enough for most definitions in one read
 _DEFINITION_SEARCH_BYTES: Final = 1 << 18  # how far to search for a definition in a compressed segment
 
@@ -57,13 +60,14 @@ class Chunk(msgspec.Struct, array_like=True, frozen=True, gc=False):
     doubt: UndatedTimes | None = None
 
 
-class Run(msgspec.Struct, array_like=True, frozen=True, gc=False):
+class Run(msgspec.Struct, array_like=True, frozen=True, gc=False, omit_defaults=True):
     """The wall-clock times of the first and last activity of one epoch in one segment."""
 
     epoch: int
     first_ns: int
     last_ns: int
     last_monotonic_ns: int = 0  # the same moment as `last_ns`; 0 if unknown, as in older segments
+    set_backs: tuple[Span, ...] = ()  # for each step back, the bounds of the time that it went back over
 
 
 class Stage(enum.IntEnum):
@@ -235,6 +239,7 @@ class SegmentIndexBuilder:
         self._first_ns = 0
         self._last_ns = 0
         self._last_monotonic_ns = 0
+        self._set_backs: tuple[Span, ...] = ()
         self._earlier_epoch = 0  # that of the last activity, while that is in an earlier segment
         self._held_ns = NO_TIME[1]  # the clock was set back from this time before the first chunk
 
@@ -367,15 +372,16 @@ class SegmentIndexBuilder:
     def record_activity(self, epoch: int, wall_ns: int, monotonic_ns: int) -> None:
         """Record that the gateway was running at wall-clock time `wall_ns`. `monotonic_ns` may be 0."""
         is_same_run = epoch == (self._epoch or self._earlier_epoch)
+        if epoch != self._epoch:
+            self._runs = self._all_runs()
+            self._epoch, self._first_ns, self._set_backs = epoch, wall_ns, ()
         if is_same_run and (by_ns := self._set_back_ns(wall_ns, monotonic_ns)):
+            self._set_backs = (*self._set_backs, (self._last_ns - by_ns, wall_ns + by_ns))[-SET_BACKS_MAX:]
             # The values have held until then, so a query for the repeated time must read this chunk.
             if (chunk := self._open) is None:
                 self._held_ns = max(self._held_ns, wall_ns + by_ns)
             elif chunk[4] is None:
                 self._open = (*chunk[:3], max(chunk[3], wall_ns + by_ns), None)
-        if epoch != self._epoch:
-            self._runs = self._all_runs()
-            self._epoch, self._first_ns = epoch, wall_ns
         self._last_ns, self._last_monotonic_ns = wall_ns, monotonic_ns
 
     def _set_back_ns(self, wall_ns: int, monotonic_ns: int) -> int:
@@ -386,7 +392,8 @@ class SegmentIndexBuilder:
     def _all_runs(self) -> tuple[Run, ...]:
         if not self._epoch:
             return self._runs
-        return (*self._runs, Run(self._epoch, self._first_ns, self._last_ns, self._last_monotonic_ns))
+        run = Run(self._epoch, self._first_ns, self._last_ns, self._last_monotonic_ns, self._set_backs)
+        return (*self._runs, run)
 
     def build(self) -> SegmentIndex:
         """Return a snapshot of the index that covers at least everything committed before the call."""

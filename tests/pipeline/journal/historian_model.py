@@ -62,6 +62,7 @@ class HistoryModel:
         self.runs: list[tuple[int, int, int]] = []  # epoch, start time, last time known to be running
         self.stopped_ns: dict[int, int] = {}  # monotonic end of each finished run, by epoch
         self.boots = 0
+        self.shown: list[tuple[int, int]] = []  # the periods of the clock before the current one
         self.start()
 
     def start(self) -> None:
@@ -72,6 +73,7 @@ class HistoryModel:
         for lane in self.bench.journal._each_lane:
             lane.keeps_history = True
         self.runs.append((self.bench.journal.epoch, self.clock.wall_ns(), self.clock.wall_ns()))
+        self._shown_since_ns = self.clock.wall_ns()
 
     @property
     def now(self) -> RunningEpoch:
@@ -83,10 +85,15 @@ class HistoryModel:
         epoch, first, _ = self.runs[-1]
         self.runs[-1] = (epoch, first, self.clock.wall_ns())
         self.stopped_ns[epoch] = self.clock.monotonic_ns()
-        self.clock.now_wall_ns += off_ns
+        self.set_clock(off_ns)
         self.boots += 1
         self.clock.now_ns = SECOND_NS
         self.start()
+
+    def set_clock(self, by_ns: int) -> None:
+        self.shown.append((self._shown_since_ns, self.clock.wall_ns()))
+        self.clock.now_wall_ns += by_ns
+        self._shown_since_ns = self.clock.wall_ns()
 
     def wait(self, by_ns: int) -> None:
         self.clock.now_ns += by_ns

@@ -1,6 +1,6 @@
-"""Finds the time that two runs have shown, because the clock was set back in between.
+"""Finds the time that the clock has shown twice, because it was set back during a run or between two.
 
-A query need not read both runs there, so the runs alone decide that its spans are partial.
+A query need not read both periods, so the runs alone decide that its spans are partial.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from gateway.pipeline.journal.segment_index import NO_TIME, STEP_NS, Run, Span
 
 
 def repeated_times(runs: Iterable[Run], now: RunningEpoch, boots: Boots | None) -> list[Span]:
-    """Return the ranges in which runs overlap. `runs` are as recorded, in the order of their epochs."""
+    """Return the ranges in which periods overlap. `runs` are as recorded, in the order of their epochs."""
     earlier, repeated, highest_ns = list[Span](), list[Span](), NO_TIME[1]
     for first_ns, last_ns in _shown(runs, now, boots):
         if first_ns < highest_ns:
@@ -27,7 +27,7 @@ def repeated_times(runs: Iterable[Run], now: RunningEpoch, boots: Boots | None) 
 
 
 def _shown(runs: Iterable[Run], now: RunningEpoch, boots: Boots | None) -> Iterator[Span]:
-    """Yield the time that each run may have shown since its clock was last set."""
+    """Yield the time that each run may have shown, after the part that it had to repeat."""
     offsets: dict[int, int] = {}  # by the start of a boot: its wall clock minus its monotonic clock so far
     for run in runs:
         first_ns, offset_ns = run.first_ns, run.last_ns - run.last_monotonic_ns
@@ -39,6 +39,10 @@ def _shown(runs: Iterable[Run], now: RunningEpoch, boots: Boots | None) -> Itera
             yield max(first_ns, offset_ns), last_ns
         elif first_ns >= (before_ns := offsets.get(booted_ns, booted_ns)):  # or its times were corrected
             step_ns, offsets[booted_ns] = offset_ns - before_ns, offset_ns
+            lowest_ns = first_ns
+            for low_ns, high_ns in run.set_backs if step_ns < -STEP_NS else ():
+                yield max(lowest_ns, low_ns), high_ns
+                lowest_ns = min(lowest_ns, low_ns)
             yield first_ns + (step_ns if abs(step_ns) > STEP_NS else 0), last_ns
 
 

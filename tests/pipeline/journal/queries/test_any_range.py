@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from itertools import combinations
 
 import pytest
 
@@ -11,6 +12,7 @@ from gateway.pipeline.journal import segment_index
 from gateway.pipeline.views.history import span_quality
 from tests.pipeline.journal.historian_model import PUMP, HistoryModel
 from tests.pipeline.journal.support import SECOND_NS, N
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -35,7 +37,7 @@ def record(chance: random.Random, *more: str) -> HistoryModel:
             past.restart(chance.choice([-5, -20]) * SECOND_NS)
         elif move == "step back":
             past.bench.journal.maintain()
-            past.clock.now_wall_ns -= chance.choice([5, 20]) * SECOND_NS
+            past.set_clock(-chance.choice([5, 20]) * SECOND_NS)
         else:
             past.bench.journal.seal(N)
         past.wait(chance.choice([0 if move == "restart" else 1, 1, 6]) * SECOND_NS)
@@ -74,6 +76,7 @@ def test_every_range_matches_the_model(seed: int, monkeypatch: pytest.MonkeyPatc
         *(("slow boot", seed) for seed in (*range(30), 260, 350, 3_100_128)),
         *(("step back", seed) for seed in (10_150, 10_218, 3_100_196, 3_100_233, 3_100_289)),
         *(("step back", seed) for seed in (4_000_056, 4_000_292, 4_000_426, 5_200_268)),
+        ("step back", 6_300_181),
     ],
 )
 def test_a_good_span_has_one_period_although_the_clock_was_set_back(
@@ -91,3 +94,21 @@ def test_a_good_span_has_one_period_although_the_clock_was_set_back(
                 if good_ns > SPAN_NS:  # a run that has shown this time overrules another one's old event
                     _, _, good_ns, area = past.aggregate(*span, only_while_running=True)
                 assert (row.good_ns, good_ns, row.mean) == (SPAN_NS, SPAN_NS, pytest.approx(area / SPAN_NS))
+
+
+@seeds(30, of=1000)
+def test_no_span_is_good_whose_time_the_clock_has_shown_twice(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    chance = random.Random(seed)
+    monkeypatch.setattr(segment_index, "CHUNK_BYTES", chance.choice([1, 1, 300, 1000]))
+    past = record(chance, "step back")
+    past.restart(0)  # the next record reveals a step
+    for from_ns in range(past.runs[0][1] - 5 * SPAN_NS, past.runs[0][1] + 10 * SPAN_NS, SPAN_NS):
+        to_ns = from_ns + SPAN_NS
+        is_repeated = any(
+            max(one[0], other[0], from_ns) < min(one[1], other[1], to_ns)
+            for one, other in combinations(past.shown, 2)
+        )
+        rows = past.query(from_ns=from_ns, to_ns=to_ns, every_ns=SPAN_NS) if is_repeated else []
+        assert "good" not in [span_quality((), row) for row in rows], from_ns
