@@ -100,6 +100,7 @@ def test_each_command_of_the_readme_shows_its_feature(demo, command):
     until(shows_it, lambda: results[-1].output, within_s=60)
 
 
+@pytest.mark.long  # each of its steps has a test on a smaller site
 def test_the_address_leads_to_a_command_an_alarm_an_outage_and_a_new_device(demo, chromium):
     assert re.fullmatch(r"http://127\.0\.0\.1:\d+/display#gwt_\S{40,}", demo.address)
     with contextlib.closing(chromium.new_context(base_url=demo.address.partition("display")[0])) as context:

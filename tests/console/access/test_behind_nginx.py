@@ -9,10 +9,10 @@ import pytest
 from tests.console.console_process import PASSWORD
 
 pytestmark = pytest.mark.interop
-TABS = 9
 
 
-def test_nine_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any) -> None:
+@pytest.mark.parametrize("count", [2, pytest.param(9, marks=pytest.mark.long)])
+def test_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any, count: int) -> None:
     context = chromium.new_context(base_url=below)
     elsewhere: list[str] = []
     context.on(
@@ -28,7 +28,7 @@ def test_nine_tabs_update_live_under_nginx_path_prefix(below: str, chromium: Any
     first.click("button.main")
     first.wait_for_selector("#clock")
     assert first.url == below
-    tabs = [first, *(context.new_page() for _ in range(TABS - 1))]
+    tabs = [first, *(context.new_page() for _ in range(count - 1))]
     for tab in tabs:
         tab.goto("tags")
     for tab in tabs:

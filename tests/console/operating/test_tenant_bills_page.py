@@ -104,11 +104,13 @@ def test_an_engineer_bills_a_year(open_page, console, building):
     page.add_script_tag(path=SCRIPT)
     assert page.evaluate(FIND, None) == []
     page.click("#entry-dialog [data-cancel]")
-    page.click("a:text-is('Back to Consumption')")
+    with page.expect_navigation():
+        page.click("a:text-is('Back to Consumption')")
     assert page.locator("#meters tbody tr").count() == 6
     assert page.locator(".usage-chart li").count() == 12
 
-    page.click("a:text-is('By tenant')")
+    with page.expect_navigation():
+        page.click("a:text-is('By tenant')")
     true = {
         (name, tenant): amount
         for name in building.meters

@@ -119,6 +119,7 @@ class UpgradingPair:
         self.produce()
 
 
+@pytest.mark.long  # repeats tests/cluster/membership/test_mixed_releases.py for a pair
 def test_a_partner_that_is_too_old_is_named_and_only_one_gateway_is_active(tmp_path):
     released = release_prefix(unpack_release(tmp_path / "release", Release.V0_5_0))
     with ExitStack() as stack:

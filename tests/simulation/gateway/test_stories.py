@@ -105,6 +105,7 @@ def test_the_story_in_the_manual_runs():
     assert run(Story.parse(text))[1] == []
 
 
+@pytest.mark.long  # tests the simulator, whose campaigns depend on it
 @pytest.mark.slow
 def test_two_processes_produce_the_same_trace(tmp_path):
     steps = "wait 2,cloud goes refuse,disk fill,wait 2,disk free,gateway reload,gateway power_cut".split(",")
