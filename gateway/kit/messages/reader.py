@@ -54,7 +54,7 @@ _AMBIGUOUS: Final = Flagged(None, q.BAD | q.CONFIG_FAULT, "found several items w
 class _State:
     """The last reading of one tag."""
 
-    __slots__ = ("due_ns", "quality", "read_ns", "source_ns", "value")
+    __slots__ = ("due_ns", "had_messages", "quality", "read_ns", "source_ns", "value")
 
     def __init__(self, due_ns: int) -> None:
         self.value: Value = None
@@ -62,6 +62,7 @@ class _State:
         self.due_ns = due_ns  # monotonic: when the tag becomes stale
         self.read_ns = 0  # wall clock: when the field last arrived; 0 if it never did
         self.source_ns: int | None = None
+        self.had_messages = False  # the tag was looked for in a message before a reload
 
 
 class MessageReader:
@@ -95,7 +96,8 @@ class MessageReader:
         self._compiled: Final = per_template(
             device.tags, TagGroup, tuple(layout.index) if names is None else names, keys.quality, keys.time
         )
-        self._awaited = per_template(device.tags, TagPaths, names).required  # no message has had these yet
+        self._required: Final = per_template(device.tags, TagPaths, names).required
+        self._awaited = self._required  # no message has had these yet
         self._is_simple = not (self._compiled.has_items or self._awaited)  # `_extract` reads the next record
         self._keys: Final = keys
         self._lacks_records = False
@@ -177,11 +179,13 @@ class MessageReader:
         return [batch]
 
     def adopt(self, old: MessageReader, tags: Collection[str]) -> None:
-        """Continue with the readings and deadlines that the reader before a reload has for `tags`."""
-        states = old._settled_states()
+        """Continue with what the reader before a reload knows of `tags` and of the required fields."""
+        states, seen = old._settled_states(), [steps for steps in old._required if steps not in old._awaited]
+        self._awaited = tuple(steps for steps in self._awaited if steps not in seen)
         for tag, row in self._compiled.rows.items():
             if tag in tags and (old_row := old._compiled.rows.get(tag)) is not None:
                 state = self._states[row] = states[old_row]
+                state.had_messages |= old._has_messages
                 if state.due_ns != NEVER_NS:
                     state.due_ns += self._stale_after[row] - old._stale_after[old_row]
                 if old_row in old._problems:
@@ -221,7 +225,7 @@ class MessageReader:
                 continue
             state.due_ns = NEVER_NS
             self.values_expired += 1
-            never_came = MISSING.quality if self._has_messages else q.OVERDUE
+            never_came = MISSING.quality if self._has_messages or state.had_messages else q.OVERDUE
             quality = _EXPIRED if state.read_ns else never_came
             if state.quality in {COMM_LOST, quality}:
                 continue
@@ -263,7 +267,7 @@ class MessageReader:
             name, path = self._compiled.names[row], self._compiled.tags[row].at
             if row in self._problems:
                 texts.append(f"{name}: {self._problems[row]}")
-            elif self._has_messages and not state.read_ns:
+            elif (self._has_messages or state.had_messages) and not state.read_ns:
                 texts.append(f"{name}: no message so far has the field {path}")
         return texts
 

@@ -30,6 +30,7 @@ of windows and the events of the past. The caller must put each result before it
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 from gateway.core.batch import Batch, BatchCause, BatchKind, ScanPart, columns_of
@@ -71,6 +72,8 @@ class Calculator:
         self._inputs: Final = self.network.inputs
         self._waiting: Final[dict[JointTags, None]] = {}  # the open ones
         self._is_stopping = False
+        # the results from before a reload that only a message would replace, until `initial_values`
+        self.held_results: dict[CalculatedTag, ValueAndQuality] = {}
         self._due_ns: Final = {
             name: _next_ns(now_ns, plan.every_ns[name]) for name in self.network.scan_classes
         }
@@ -345,11 +348,18 @@ class Calculator:
         return changed
 
     def initial_values(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Yield the results of tags that are new or have moved to another layout."""
-        instant = Instant(received_ns, monotonic_ns)
+        """Yield the results of tags that are new or in another layout, and the held ones that changed."""
+        instant, slots = Instant(received_ns, monotonic_ns), self._slots
         tags = [tag for tag in self.network.tags if tag.is_stateless]
         self._evaluator.calculate((tag for tag in tags if tag.is_outdated), instant)
-        return report([block for block in self.network.blocks if not block.has_published], instant)
+        new = [block for block in self.network.blocks if not block.has_published]
+        held, self.held_results = self.held_results, {}
+        changed = [tag for tag, result in held.items() if slots.result(tag.index) != result]
+        for tag in changed:
+            slots.unreported.add(tag.index)
+            tag.block.has_published = True  # so even "not yet read" is news
+        blocks = dict.fromkeys(tag.block for tag in changed)
+        return chain(report(new, instant), report(blocks, event_at(received_ns, monotonic_ns)))
 
 
 def _is_scan(batch: Batch) -> bool:

@@ -8,6 +8,7 @@ figures:
   events of several devices with the same time are one instant:
     status: done
     proof: [tests/pipeline/flow/calculated/test_instant_model.py, tests/pipeline/flow/calculated/test_joint_events.py, tests/simulation/gateway/test_summed_messages.py]
+  a reload publishes no unchanged result again: {status: todo, kind: defect, why: "after a device's calculated tags are reordered, they are published again with the time of the reload, although no message came"}
   a tag learns how far apart such events arrive: {status: done, proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_a_tag_learns_how_far_apart_the_events_of_one_time_arrive]}
   a scan between such events follows them: {status: done, proof: [tests/pipeline/flow/calculated/test_joint_events.py::test_a_scan_between_the_events_of_one_time_follows_them]}
   events with the same time are one instant in any order of arrival:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
 from gateway.core.batch import Batch
-from gateway.core.point import Value
-from gateway.core.quality import BAD, COMM_LOST, of_value
+from gateway.core.point import Layout, Value
+from gateway.core.quality import BAD, COMM_LOST, is_awaited, of_value
 from gateway.core.values.raw_conversion import element_quality
 from gateway.pipeline.flow.calculated.calculated_tag import CalculatedTag
 from gateway.pipeline.flow.calculated.counters import count_of, saved_value
@@ -70,6 +70,27 @@ def resume(
     if network.plan.quality_aware:
         _await_first_readings(network, snapshot.unread, now.monotonic_ns)
     return ()
+
+
+def follow_messages(calculator: Calculator, snapshot: StateSnapshot, messages: Collection[Layout]) -> None:
+    """After a reload, let results follow the inputs in `messages` at once, since no message may come."""
+    network, slots = calculator.network, calculator.network.slots
+    pushed = {layout for layout in network.inputs if layout in messages}
+    if not pushed:
+        return
+    inputs = [slot for layout in pushed for slot in network.inputs[layout].slot_of.values()]
+    unread = {slot for slot in inputs if slots.qualities[slot] == NEVER_READ}
+    for tag in network.tags:
+        if not unread.isdisjoint(tag.slots):
+            tag.is_outdated = True
+            if slots.qualities[tag.index] == NEVER_READ:  # no change will reach its users
+                unread.add(tag.index)
+    results = {old.tag.point.shown.point.name: old.hidden or old.shown for old in snapshot.running.values()}
+    polled = {layout for layout, source in network.inputs.items() if source.every_ns}
+    for name, tag in network.named.items():
+        is_pushed = not pushed.isdisjoint(tag.point.sources) and polled.isdisjoint(tag.point.sources)
+        if is_pushed and tag.is_stateless and name in results and not is_awaited(results[name][1]):
+            calculator.held_results[tag] = results[name]
 
 
 def _has_missed_input(tag: CalculatedTag, before: RunningTag | None, cause: Cause) -> bool:

@@ -451,10 +451,12 @@ class DerivedTags:
         """Let the calculated tags continue from a snapshot."""
         if self.calculated is None:
             return
-        from gateway.pipeline.flow.calculated.resuming import resume
+        from gateway.pipeline.flow.calculated.resuming import follow_messages, resume
 
         if self._spans is not None:
             self._spans.join.resume(snapshot, cause, self._hub.image)
         for result in resume(self.calculated, snapshot, cause, self._hub.image, event_at(*self._now())):
             if not self._hub.is_blocked():
                 self._hub.put(result)
+        if cause is Cause.RELOAD:
+            follow_messages(self.calculated, snapshot, self._messages.layouts)
