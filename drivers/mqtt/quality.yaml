@@ -17,7 +17,9 @@ reading:
   an unreadable message is counted, shown and acknowledged: {status: done, proof: *mosquitto}
   retained and queued messages are not presented as fresh: {status: done, proof: *mosquitto}
   a silent topic turns bad: {status: done, proof: *driver}
-  a reload keeps the values of unchanged tags: {status: done, proof: [tests/runtime/test_readings_of_pushing_devices.py]}
+  a reload keeps the values of unchanged tags: {status: done, proof: [tests/runtime/test_readings_of_pushing_devices.py, tests/runtime/test_reloads_of_pushing_devices.py]}
+  a renamed tag keeps its value: {status: todo, kind: defect, why: "despite its `uid`, an MQTT, webhook or text tag is `bad/not-yet-read` until its next message"}
+  the alarm `silent` counts from the last value: {status: done, proof: [tests/runtime/test_silence_of_pushing_devices.py]}
   availability topics and last wills: {status: done, proof: *driver}
   wildcards discover devices, without losing their first messages: {status: done, proof: [tests/system/reloads/test_discovered_devices.py, tests/drivers/mqtt/test_mqtt_discovery.py]}
   overlapping `where` in a duplicated device: {status: done, proof: [tests/config/editing/test_device_copies.py::test_no_copy_takes_a_value_from_the_list_of_another_device]}

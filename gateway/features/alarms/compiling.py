@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from gateway.config.site import Site
 from gateway.config.tag import has_alarm
@@ -27,6 +27,7 @@ from gateway.features.alarms.enabled import (
 from gateway.pipeline.plan.planners import PlanInput, Planner
 
 if TYPE_CHECKING:
+    from gateway.core.driver import CompiledLink
     from gateway.features.alarms.plan import AlarmPlan
 
 
@@ -55,6 +56,7 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
     if has_loss_alarm(site):
         reporting.add(site.name)
     from gateway.features.alarms.plan import compile_alarms
+    from gateway.pipeline.plan.partial_layouts import message_layouts
 
     events = next((layout for layout in compiled.notes if layout.device == EVENTS), None)
     gap_of = None
@@ -71,6 +73,7 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
         linked=linked_devices(site),
         gap_of=gap_of,
         quality_aware=compiled.virtual.quality_aware,
+        messages=message_layouts(cast("Iterable[CompiledLink]", compiled.links)),
     )
 
 

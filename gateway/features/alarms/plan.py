@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -86,12 +86,13 @@ def compile_alarms(
     linked: Iterable[str] = (),
     gap_of: Callable[[str], GapEffect] | None = None,
     quality_aware: frozenset[str] = frozenset(),
+    messages: Collection[Layout] = (),
 ) -> AlarmPlan:
     """Build the alarm plan.
 
     `devices` have configured alarms; `reporting` names those that report their own faults, and `linked`
     those with a connection alarm. `gap_of` is needed if the site has time windows.
-    `quality_aware` is that of the `VirtualPlan`.
+    `quality_aware` is that of the `VirtualPlan`. The values of the layouts in `messages` arrive in messages.
     """
     watched = {device.name: device for device in devices}
     layouts_by_device: dict[str, list[Layout]] = {name: [] for name in watched}
@@ -102,12 +103,19 @@ def compile_alarms(
     silences: list[PlannedNoData] = []
     for name, device in watched.items():
         sources = [
-            Source(layout, None, _stale_after_ns(site, layout), not device.is_enabled)
+            Source(
+                layout,
+                None,
+                _stale_after_ns(site, layout),
+                is_disabled=not device.is_enabled,
+                is_sent_unasked=layout in messages and _is_sent_unasked(device, layout),
+            )
             for layout in layouts_by_device[name]
         ]
         if device.model.alarm is not None and sources:
             # a test of quality has a value while the device is silent
             read = [source for source in sources if not _has_only(source.layout, quality_aware)] or sources
+            read = [source for source in read if source.is_sent_unasked] or read  # results outlast the values
             silences.append(PlannedNoData(_no_data_spec(name, "", device.model.alarm), tuple(read)))
         for source in sources:
             columns, specs = _layout_specs(device, source.layout)
@@ -144,6 +152,13 @@ def compile_alarms(
         active_lists=alarms_section(site).active_lists,
         may_run_unrecorded=site.journal.on_failure == "live_only",
     )
+
+
+def _is_sent_unasked(device: DeviceSpec, layout: Layout) -> bool:
+    """Return whether neither a request nor a protocol, such as Sparkplug, confirms unchanged values."""
+    if getattr(device.model, "request", None) or getattr(device.model, "format", None) == "gateway":
+        return False
+    return any(tag.model.is_message_field for name, tag in device.tags.items() if name in layout.index)
 
 
 def _has_only(layout: Layout, names: frozenset[str]) -> bool:

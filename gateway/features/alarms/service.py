@@ -225,11 +225,10 @@ class AlarmService(NamedActions, FlowService[AlarmPlan]):
         self.no_data_watches = []
         for no_data in section.silences:
             alarm = self._register.get(no_data.spec.name)
-            watch = watches.get(alarm)
-            is_same = watch is not None and watch.sources == no_data.sources
-            self.no_data_watches.append(
-                watch if is_same and watch is not None else NoDataWatch(alarm, no_data.sources, now)
-            )
+            old, watch = watches.get(alarm), NoDataWatch(alarm, no_data.sources, now)
+            if old is not None:
+                watch.continue_from(old)
+            self.no_data_watches.append(old if old is not None and old.sources == watch.sources else watch)
         return ()  # it watches whole batches, which is cheaper than a subscription per layout
 
     def _configure_receivers(self, plan: AlarmPlan, saved: SavedAlarms | None, last: int) -> None:

@@ -8,9 +8,10 @@ from typing import Final
 import msgspec
 
 from gateway.core.point import Layout
-from gateway.core.quality import BAD, COMM_LOST, DISABLED, GOOD, Quality
+from gateway.core.quality import BAD, COMM_LOST, DISABLED, GOOD, SUBSTITUTED, Quality
 from gateway.features.alarms.evaluation.alarm import Alarm, ClockReading, NoData, Reading
 from gateway.features.alarms.evaluation.register import AlarmRegister
+from gateway.pipeline.flow.reporting.batch_rows import item_at
 
 
 class Source(msgspec.Struct, frozen=True):
@@ -20,6 +21,7 @@ class Source(msgspec.Struct, frozen=True):
     column: int | None
     old_after_ns: int | None  # older values do not count; None if values are reported only on change
     is_disabled: bool = False  # its device is disabled, so no value is expected
+    is_sent_unasked: bool = False  # only the arrival of a value shows that its device is alive
 
 
 class LayoutState(msgspec.Struct, frozen=True):
@@ -43,6 +45,11 @@ class NoDataWatch:
         # After a start, a source gets the full timeout, unless its alarm was already active.
         self._last_value_ns = now.monotonic_ns - (check.after_ns if alarm.state.is_active else 0)
 
+    def continue_from(self, old: NoDataWatch) -> None:
+        """Keep counting across a reload, which makes no device send its values again."""
+        if all(source.is_sent_unasked for source in (*old.sources, *self.sources)):
+            self._last_value_ns, self._partner_has_data = old._last_value_ns, old._partner_has_data
+
     def silent_ns(self, now_ns: int) -> int:
         """Return the time since the last value."""
         return now_ns - self._last_value_ns
@@ -62,18 +69,34 @@ class NoDataWatch:
         is_standby: bool = False,
     ) -> None:
         """Raise or clear the alarm, depending on how long there has been no fresh value."""
-        self.has_data = any(
-            _has_fresh_value(source, state_of(source.layout), now.monotonic_ns) for source in self.sources
-        )
+        times = [_alive_ns(source, state_of(source.layout), now.monotonic_ns) for source in self.sources]
+        alive_ns = max((time_ns for time_ns in times if time_ns is not None), default=None)
+        self.has_data = alive_ns is not None and now.monotonic_ns - alive_ns < self._check.after_ns
         is_disabled = any(source.is_disabled for source in self.sources)
         if not is_standby:
             self._partner_has_data = self.has_data  # assumed after a switch, until the partner reports
-        if self.has_data or is_disabled or self._partner_has_data:
+        if is_disabled or (is_standby and self._partner_has_data):
             self._last_value_ns = now.monotonic_ns
+        elif alive_ns is not None:
+            self._last_value_ns = max(self._last_value_ns, alive_ns)
         is_silent = now.monotonic_ns - self._last_value_ns >= self._check.after_ns
         if is_silent is not self.alarm.state.is_active:
             reading = Reading(quality=BAD | COMM_LOST if is_silent else DISABLED if is_disabled else GOOD)
             register.evaluate(self.alarm, reading, now, holds=is_silent)
+
+
+def _alive_ns(source: Source, state: LayoutState, now_ns: int) -> int | None:
+    """Return the latest time at which the current values show the source to be alive, if there is one."""
+    if not source.is_sent_unasked:
+        return now_ns if _has_fresh_value(source, state, now_ns) else None
+    if source.column is None and state.quality == GOOD:  # only for speed
+        return state.monotonic_ns if isinstance(state.monotonic_ns, int) else max(state.monotonic_ns)
+    times = []
+    for column in range(len(source.layout)) if source.column is None else (source.column,):
+        quality, arrived_ns = item_at(state.quality, column), item_at(state.monotonic_ns, column)
+        if not quality & BAD:  # a substitute value hides the arrival of the device's
+            times.append(now_ns if quality & SUBSTITUTED else arrived_ns)
+    return max(times, default=None)
 
 
 def _has_fresh_value(source: Source, state: LayoutState, now_ns: int) -> bool:
