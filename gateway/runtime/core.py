@@ -177,6 +177,7 @@ class Core:
         )
         gatekeeper.on_result = on_result
         self._commanded_devices: Final = gatekeeper.busy_devices
+        self._on_links_stopped: Final = gatekeeper.on_links_stopped
         self.recipe_devices: Final = gatekeeper.groups.busy_devices
         self._heartbeats: Final = gatekeeper.heartbeats
         self.slow_commands: Final = gatekeeper.slow
@@ -444,6 +445,7 @@ class Core:
         self.written.close()
         self.hub.derived.begin_stop()
         await self.links.stop(timeout_s=LINKS_STOP_S)
+        self._on_links_stopped()
         self.hub.abandon_scans()
         self._open_rows.save()
         self.hub.derived.finish_replays()

@@ -226,9 +226,12 @@ class Audit:
                 self._has_unsynced = False
 
     def finish(self, command: Command, result: CommandResult, now_ns: int) -> None:
-        """Durably record the outcome of an accepted command."""
+        """Durably record the outcome of an accepted command.
+
+        `NEVER_SENT` needs no sync: if its line is lost, `open` gives the queued command the same result.
+        """
         with self._lock:
-            self._commands.append(_line(command, result, now_ns), sync=True)
+            self._commands.append(_line(command, result, now_ns), sync=result.reason != NEVER_SENT)
 
     def record_all(self, commands: Sequence[Command], results: Sequence[CommandResult], now_ns: int) -> None:
         """Durably record the acceptance or the outcomes of commands that share one request, with one sync."""

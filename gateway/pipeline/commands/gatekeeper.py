@@ -27,6 +27,7 @@ from gateway.core.role import Role
 from gateway.core.tasks import Launch, RunInThread
 from gateway.pipeline.commands.admission import Admission
 from gateway.pipeline.commands.audit import (
+    NEVER_SENT,
     Audit,
     AuditContents,
     Key,
@@ -149,6 +150,10 @@ class Gatekeeper:
         """Cancel queued commands and selections, which never outlive a term of the active role."""
         self._queues.cancel_all(ROLE_LOST)
         self._selections.revoke_all()
+
+    def on_links_stopped(self) -> None:
+        """Reject the queued commands together, so that their responses leave before the uplinks stop."""
+        self._queues.reject_waiting(rejection(NEVER_SENT, RejectionCause.OFFLINE))
 
     def check_overlaps_with(self, check: Callable[[Command], Rejection | None]) -> None:
         """Set the check for the limits of the other tags that a command sets."""

@@ -155,6 +155,16 @@ class PointQueues:
                 entry.begun.set_result(rejected)
             del entries[1:]
 
+    def reject_waiting(self, rejected: Rejection) -> None:
+        """Reject each single command that still waits for its point or its link."""
+        for entries in self._by_target.values():
+            for entry in tuple(entries):
+                if entry.waits_for and not (entry.has_started or entry.command.group):
+                    entry.outdated = entry.outdated or rejected
+                    if not entry.begun.done():
+                        entry.begun.set_result(rejected)
+                        entries.remove(entry)
+
     def leave(self, entry: QueueEntry) -> None:
         """Remove a command from its queue and let the next one start."""
         target = entry.command.target
