@@ -12,7 +12,8 @@ import pytest
 from script.releasing.steps import campaign_steps
 from tests.support.source_files import ROOT
 
-pytestmark = pytest.mark.integration
+# Long: only a release uses the script, and a release needs the long tests.
+pytestmark = [pytest.mark.integration, pytest.mark.long]
 
 # Replaces the programs that take hours. It runs `ACTION` if its command line contains `AT`.
 TOOL = """#!/bin/sh

@@ -38,10 +38,10 @@ def run(checkout: Path, command: str, **variables: str) -> tuple[int, str]:
 @pytest.mark.parametrize(
     ("arguments", "setup", "selection"),
     [
-        ("", "--test --no-peers", "--tier=basic --examples-max=15\n"),
+        ("", "--test --no-peers", "--tier=basic --examples-max=10\n"),
         ("quick script", "--test --no-peers", "tests/test_*.py script\n"),
         ("drivers", "--test --no-peers", " and not integration tests/drivers\n"),
-        ("integration", "--test", "--tier=integration --examples-max=15 --fork-commands --repeat-failures="),
+        ("integration", "--test", "--tier=integration --examples-max=10 --fork-commands --repeat-failures="),
         ("kills", "--test", "/flaky -m kills\n"),
         ("long", "--test", "--tier=long\n"),
         ("long tests -- a --ignore=a/b", "--test", "--tier=long a --ignore=a/b\n"),

@@ -9,7 +9,8 @@ import pytest
 from tests.clients.failing_site import FailingCluster, round_counts, run_conformance
 from tests.clients.sdk_rig import LANGUAGES, runner
 
-pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
+# Long: test_conformance_faults.py has the single failures.
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(600), pytest.mark.long]
 
 
 # In CI, Python runs the cases in test_conformance.py, and changes gateways in test_failures.py.

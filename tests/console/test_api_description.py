@@ -18,7 +18,8 @@ from tests.support.peers import require
 from tests.support.timeouts import scaled_timeout
 from tests.system.plant import CountingUnits
 
-pytestmark = pytest.mark.interop
+# Long: it generates requests for routes that have their own tests.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 # Schemathesis would delete its own token and restart the gateway. Other tests cover both operations.
 EXCLUDED_OPERATIONS = ("deleteTokensName", "postRestart")

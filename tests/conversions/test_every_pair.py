@@ -20,7 +20,8 @@ from tests.support.timeouts import Deadline, scaled_timeout
 from tests.system.process import Gateway, no_tracebacks
 from tests.system.waiting import POLL_MAX_S, until
 
-pytestmark = pytest.mark.interop
+# Long: it is the whole matrix of the conversions.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 POSITIONS = {"single": {"off": False, "on": True}, "double": {"off": 1, "on": 2}}
 
 

@@ -128,6 +128,7 @@ def test_the_server_names_a_gateway_that_is_too_old_until_its_upgrade(tmp_path, 
         until(lambda: not any(is_named()), "the end of the warning", within_s=60)
 
 
+@pytest.mark.long  # runs the programs of 0.5.0
 def test_an_installer_that_is_too_old_is_refused_by_the_check_of_this_release(make_gateway, too_old):  # noqa: F811
     gateway, prefix = make_gateway(SITE), release_prefix(too_old)
 

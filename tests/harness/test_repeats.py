@@ -4,7 +4,8 @@ import pytest
 
 from tests.harness.inner_run import run_pytest
 
-pytestmark = pytest.mark.integration
+# Long: each case starts pytest several times.
+pytestmark = [pytest.mark.integration, pytest.mark.long]
 
 HEAD = """
 import os, pathlib, pytest

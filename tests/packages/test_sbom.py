@@ -23,7 +23,8 @@ from packaging.utils import canonicalize_name
 
 from tests.packages.building import BUILD_EPOCH, ROOT, only_match, shared_debian_files
 
-pytestmark = [pytest.mark.kills, pytest.mark.timeout(600)]
+# Long: it builds the package again, which the test of the appliance installs.
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(600), pytest.mark.long]
 Json = dict[str, Any]
 NOT_IN_THE_PACKAGE = {"dicom-codecs", "hl7-structure", "http3", "pkcs11"}
 

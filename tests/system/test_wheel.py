@@ -21,7 +21,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.waiting import ROOT
 
 __all__ = ["python_files", "site"]
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+# Long: tests/packages/test_pip_install.py also installs and runs the wheel.
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600), pytest.mark.long]
 MANUAL = "share/doc/edge-gateway"
 DRIVER = ROOT / "examples/driver-hwmon"
 

@@ -28,6 +28,7 @@ def host():
         yield f"127.0.0.1:{port}"
 
 
+@pytest.mark.long  # counts the screens of a job
 def test_an_inverter_from_its_address_to_a_dashboard_in_four_screens(open_page, console, host):
     page, screens = open_page("erik", "devices"), []
     context = page.context

@@ -56,6 +56,7 @@ def quality(console, tag):
     return console.gateway.points()[tag]["quality"]
 
 
+@pytest.mark.long  # counts the screens of a job
 def test_twenty_meters_from_one_in_three_screens(open_page, console, erik):
     page = open_page("erik", "devices/meter-01", bypass_csp=True)
     screens = []

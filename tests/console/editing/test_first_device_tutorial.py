@@ -24,7 +24,8 @@ from tests.system.listeners import PahoListener
 from tests.system.waiting import ROOT, until
 
 __all__ = ["broker", "meter"]
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
+# Long: test_commissioning.py takes a similar way through the console.
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300), pytest.mark.long]
 PAGE = (ROOT / "docs/start/tutorials/first-device.md").read_text()
 SECTION = PAGE.partition("\n## In the console\n")[2].partition("\n#")[0]
 

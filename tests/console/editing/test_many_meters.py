@@ -69,6 +69,7 @@ def long_audit(request):
     return (lambda _page: None) if request.param == "plain" else audit
 
 
+@pytest.mark.long  # counts the screens of a job
 def test_the_scan_rate_of_twenty_meters_in_three_screens(open_page, erik):
     page, screens = open_page("erik", "devices"), []
     page.expose_function("countScreen", lambda title: screens.append(title))  # noqa: PLW0108 - not a builtin

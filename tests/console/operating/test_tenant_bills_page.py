@@ -68,6 +68,7 @@ def fill_in(page, entry):
         page.fill(f"#entry-dialog [name={name}]", str(entry[name]))
 
 
+@pytest.mark.long  # tests/features/consumption has the figures without a browser
 def test_an_engineer_bills_a_year(open_page, console, building):
     require("axe-core")
     page = open_page(

@@ -41,6 +41,7 @@ def test_api_returns_log_and_audit_records(console: Console, plant: CountingUnit
         Client(console, "otto").request("GET", "audit")
 
 
+@pytest.mark.long  # test_restore_page.py also restores in a browser
 def test_backup_is_downloaded_inspected_and_restored_in_browser(
     console: Console, plant: CountingUnits, open_page: Callable[..., Any], tmp_path: Path
 ) -> None:

@@ -15,7 +15,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
-pytestmark = [pytest.mark.slow, pytest.mark.integration]
+# Long: test_pair_machines.py has the single steps.
+pytestmark = [pytest.mark.slow, pytest.mark.integration, pytest.mark.long]
 MANUAL = (ROOT / "docs/gateways/pair-machines.md").read_text()
 HTTP = 'http: {listen: "127.0.0.1:0"}\n'
 SITE = f"""version: 1

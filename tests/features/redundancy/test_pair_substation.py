@@ -126,7 +126,7 @@ async def new_job(folder, seed):
     return job
 
 
-@pytest.mark.parametrize("seed", [4, 6])
+@pytest.mark.parametrize("seed", [4, pytest.param(6, marks=pytest.mark.long)])
 def test_centres_get_every_event_and_each_breaker_ends_as_commanded(tmp_path, seed):
     async def main():
         job = await new_job(tmp_path, seed)

@@ -145,6 +145,7 @@ def test_real_gateway_is_observed_through_an_update_an_edit_and_a_kill(make_gate
     assert (condition.process, condition.good_tags, condition.drift) == ("stopped", None, ())
 
 
+@pytest.mark.long  # repeats tests/fleet/test_requested_files.py with real processes
 @pytest.mark.integration
 def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tmp_path: Path):  # noqa: F811
     gateway = make_gateway(config)

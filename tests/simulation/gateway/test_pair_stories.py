@@ -15,6 +15,7 @@ from tests.simulation.gateway.trace import Note
 pytestmark = [pytest.mark.slow, pytest.mark.simulation]
 
 
+@pytest.mark.long  # the other stories of pairs check the same laws
 def test_a_generated_story_obeys_the_laws_and_is_repeatable():
     story = generate(2, profile_name="pair")
     assert Story.parse(str(story)) == story

@@ -21,7 +21,7 @@ from tests.simulation.gateway.runner import run
 from tests.simulation.gateway.shrinker import Shrinker
 from tests.simulation.gateway.story import Story
 from tests.simulation.gateway.trace import Fault, Note
-from tests.support.seeds import seeds
+from tests.support.seeds import sample, seeds
 
 pytestmark = pytest.mark.simulation
 HERE = Path(__file__).parent
@@ -42,7 +42,9 @@ def test_a_changing_plant_obeys_the_laws(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", sorted(HERE.glob("stories/*.yaml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "path", sample(sorted(HERE.glob("stories/*.yaml")), every=3), ids=lambda path: path.stem
+)
 def test_a_saved_story_obeys_the_laws(path):
     assert run(Story.parse(path.read_text()))[1] == []
 
@@ -225,8 +227,8 @@ def test_a_counted_drop_excuses_only_as_many_of_the_oldest_values():
     trace, violations = run(Story(0, {"station": {}, "history": {}}, ("wait 60",)))
     assert violations == []
     trace.faults.append(Fault("disk", "full", 59, 60))
-    for sample in trace.samples:
-        sample.accounts[0]["dropped"] = 1
+    for each in trace.samples:
+        each.accounts[0]["dropped"] = 1
     found = trace.noted("query")[0].data[1]
     numbers = [number for number in found if trace.values[number].acknowledged_s < 59]
     complete = [number for number in found if number >= numbers[0]]

@@ -103,6 +103,7 @@ def share_plan(sender: Gateway, receiver: Gateway, number: int) -> None:
         pytest.param(NatsServers, True, id="NATS, S3", marks=pytest.mark.long),
     ],
 )
+@pytest.mark.long  # the next test and test_restore_after_move.py also move a store
 @pytest.mark.never_repeated
 def test_a_program_continues_after_the_move(
     new_servers: Any, has_s3: bool, stack: ExitStack, tmp_path: Path

@@ -152,6 +152,7 @@ class Upgrade:
 
 
 # Each site leads one rule, so one leader is upgraded before its copy, and one after it.
+@pytest.mark.long  # runs the programs of 0.5.0
 def test_a_site_that_is_too_old_is_refused_until_its_upgrade_and_nothing_is_lost(tmp_path: Path) -> None:
     order = BOTH
     release = release_prefix(unpack_release(tmp_path / "release", Release.V0_2_0_FIRST))

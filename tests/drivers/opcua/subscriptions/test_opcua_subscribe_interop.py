@@ -126,6 +126,7 @@ async def happen(server: OpcUaServer) -> None:
         await asyncio.sleep(0.4)
 
 
+@pytest.mark.long  # repeats the tests of subscriptions with another client
 @pytest.mark.timeout(600)
 def test_conformance_checks_pass(tmp_path):
     """Run the shared conformance checks with node-opcua."""
