@@ -23,7 +23,7 @@ DBC = 'BO_ 256 Engine: 8 ECU\n SG_ Speed : 0|16@1+ (1,0) [0|8000] "rpm" Vector__
 TERMINAL_ONLY = re.compile(
     r"addresses pin|cancel-firmware|changed|frames|probe|release|scan|service|shadow|storage|support"
     r"|cluster (adopt-chunks|conflicts|drain|explain|get|give-back|init|join|key|leads|move|put|rejected)"
-    r"|cluster (remove|replace-authority|restore|sites|snapshot|take-over|verify)|documents replay"
+    r"|cluster (remove|replace-authority|resolve|restore|sites|snapshot|take-over|verify)|documents replay"
     r"|fleet (export|extend|go-back|init|join|pair|publish|renew)|redundancy (convert|init|sync)"
     r"|uplinks (forget|discard X --all)"
 )
