@@ -138,12 +138,12 @@ def statement() -> str:
 
 
 def _gaps(quality: Mapping[str, Any]) -> str:
-    """Return a Markdown list of the reasons of all entries that are not implemented."""
+    """Return a Markdown list of the reasons of all entries that are not implemented or have a risk."""
     gaps = [
         f"- {_describe_gap(entry)}"
         for entries in quality.values()
         for entry in (entries.values() if isinstance(entries, dict) else ())
-        if isinstance(entry, dict) and entry["status"] == "todo"
+        if isinstance(entry, dict) and (entry["status"] == "todo" or "risk" in entry)
     ]
     return "\n".join(gaps) or "- No known gaps."
 
