@@ -25,7 +25,8 @@ from tests.system.documents.document_rig import drop
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 DIALOG = "dialog[open]"
 CONFIRM = f"{DIALOG} form button.main"
 

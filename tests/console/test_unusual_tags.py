@@ -24,7 +24,8 @@ from tests.support.peers import LOOPBACK, free_port, mosquitto
 from tests.system.process import no_tracebacks
 from tests.system.waiting import ROOT, until
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240), pytest.mark.long]
 
 TAGS = (
     "spare/power",

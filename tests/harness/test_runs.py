@@ -10,7 +10,8 @@ import pytest
 
 from tests.harness.inner_run import run_pytest
 
-pytestmark = pytest.mark.integration
+# Long: each case starts pytest.
+pytestmark = [pytest.mark.integration, pytest.mark.long]
 
 PEERS = """
 import pytest

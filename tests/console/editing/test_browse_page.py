@@ -21,7 +21,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background, until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 DATA = struct.pack(">ff", 230.1, 49.98) + struct.pack(">f", 12.5)[2:] + struct.pack(">f", 12.5)[:2]
 DATA += struct.pack(">hHi", -5, 1450, 1_234_567) + b"<b>PUMP 7\0\0\0"
 

@@ -20,7 +20,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.plant import CountingUnits
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 SITE = """\
 version: 1

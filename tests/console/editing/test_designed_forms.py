@@ -8,7 +8,8 @@ from tests.console.console_process import start_site
 from tests.console.form_rig import FORM, apply_draft, control, drafted, error_at, fill, open_form, save
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240), pytest.mark.long]
 TAGS = ["devices", "pump", "tags"]
 
 

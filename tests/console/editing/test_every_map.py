@@ -19,7 +19,8 @@ from tests.console.form_rig import drafted, fill, save
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background, until
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(600), pytest.mark.long]
 ONE_OF_EACH_KIND = {
     map_file.about.kind or map_file.about.driver: name
     for name, map_file in reversed(MAPS.items())

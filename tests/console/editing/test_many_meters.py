@@ -27,7 +27,8 @@ from tests.system.plant import CountingUnits
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(240)]
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(240), pytest.mark.long]
 METERS = [f"meter-{number:02}" for number in range(1, 21)]
 
 

@@ -12,7 +12,8 @@ from tests.console.form_rig import apply_draft, save
 from tests.features.alarms.notifications.mail_rig import ANNA, serving
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 HIGH, OPEN = "oven/sp:high", "oven/hatch:state"
 ROW = f"[data-alarm='{HIGH}']"
 TAB_STOPS_MAX = 80

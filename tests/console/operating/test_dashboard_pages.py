@@ -17,7 +17,8 @@ from tests.system.plant import CountingUnits
 from tests.system.process import no_tracebacks
 from tests.system.waiting import Background, until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 ODD = '<img src=x> "a": 50% #1? حرارة'
 GAUGE = {"kind": "gauge", "tags": ["oven/heat"], "low": 0, "high": 100, "decimals": 1}
 STATE = {"kind": "state", "tags": ["oven/door"]}

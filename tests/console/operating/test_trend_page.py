@@ -16,7 +16,8 @@ from tests.console.console_process import start_site
 from tests.console.page_rig import RECORD_TEXTS, drawn
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 ZONE = ZoneInfo("Asia/Kolkata")
 TAGS = {
     "vacuum": {"at": "hr:130", "type": "float32", "unit": "mbar"},

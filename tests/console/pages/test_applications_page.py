@@ -24,7 +24,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = [pytest.mark.interop, pytest.mark.kills]
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,8 @@ from tests.support.timeouts import scaled_timeout
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 ODD = "=1+1 <b>Größe</b>"
 WORD = {"type": "uint16"}
 

@@ -16,7 +16,8 @@ from tests.support.peers import mosquitto
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 WORD = {"type": "uint16"}
 DBC = 'BO_ 256 Engine: 8 ECU\n SG_ Speed : 0|16@1+ (1,0) [0|8000] "rpm" Vector__XXX\n'
 # The console has no page for these, so its advice shows them as commands.

@@ -12,7 +12,8 @@ from gateway.features.demo.ports import free_port
 from tests.console.console_process import Console
 from tests.system.waiting import until
 
-pytestmark = pytest.mark.interop
+# Long: CI has no time for these tests of the console.
+pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
 def edit(open_page: Callable[..., Any], console: Console, change: Callable[[Any], None]) -> Any:

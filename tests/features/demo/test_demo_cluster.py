@@ -18,7 +18,8 @@ from gateway.features.demo.ports import free_port
 from tests.support.seeds import sample
 from tests.support.timeouts import scaled_timeout
 
-pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
+# Long: tests/cluster/test_cluster_processes.py also kills a leader.
+pytestmark = [pytest.mark.kills, pytest.mark.timeout(120), pytest.mark.long]
 SECONDS = 6
 
 
