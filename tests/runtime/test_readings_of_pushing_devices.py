@@ -1,4 +1,4 @@
-"""What the tags of MQTT, webhook and text devices show after a reload, and if they never arrive."""
+"""Values and qualities of MQTT, webhook and text tags after a reload, and if they never arrive."""
 
 import asyncio
 

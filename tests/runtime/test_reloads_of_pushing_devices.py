@@ -1,4 +1,4 @@
-"""What a reload does to the missing fields and calculated tags of MQTT, webhook and text devices."""
+"""Missing fields and calculated tags of MQTT, webhook and text devices across a reload."""
 
 import asyncio
 

@@ -126,6 +126,7 @@ commands:
     proof: [tests/kit/mqtt/wire/test_mqtt_stalls.py, tests/kit/mqtt/wire/test_mqtt_backlogs.py, tests/simulation/gateway/test_held_commands.py, tests/system/cuts/test_held_command.py]
   a burst of commands does not wait in the broker: {status: done, how: "with MQTT 5", proof: [tests/uplink/mqtt/test_command_bursts.py]}
   commands that are queued at a stop get a final response: {status: done, proof: [tests/runtime/test_commands_at_a_stop.py]}
+  a reload during a burst lets no command expire: {status: todo, kind: defect, why: "on a busy machine, 65 of 400 commands expired although their link was back; the cause is unknown"}
   scans continue during a burst of commands: {status: done, proof: [tests/uplink/mqtt/test_command_turns.py]}
   no scan pauses for over 0.1 s during thousands of commands: {status: todo, kind: defect, why: "while 3,000 commands wait, a garbage collection can delay a scan by 0.16 s"}
   a slow, lossy or full line is no stall: {status: done, how: "unless repeated losses silence it for over 10 s, which looks like a frozen broker", proof: [tests/uplink/mqtt/test_fresh_commands.py]}

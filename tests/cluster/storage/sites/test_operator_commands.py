@@ -1,4 +1,4 @@
-"""What `gateway cluster` does and prints for conflicts, and for paused or restored copies."""
+"""Effects and output of `gateway cluster` for conflicts, and for paused or restored copies."""
 
 from __future__ import annotations
 
